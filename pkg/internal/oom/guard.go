@@ -36,6 +36,8 @@ type Guard struct {
 	Signal func(pid int) error // sends SIGKILL
 	Report func(Kill)          // must not block
 	Log    *slog.Logger
+	// Spared, if set, reports whether a pod is needed to trade. It must not block.
+	Spared func(podUID string) bool
 
 	reported string // ID of the last victim, which may take several checks to die
 }

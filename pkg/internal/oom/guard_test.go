@@ -70,6 +70,7 @@ func TestGuardChoosesAContainer(t *testing.T) {
 		name    string
 		v1      bool
 		changes files
+		spared  []string
 		want    []int
 	}{
 		{name: "low memory", want: leak},
@@ -85,6 +86,12 @@ func TestGuardChoosesAContainer(t *testing.T) {
 		{name: "larger host software can swap", changes: files{"proc/meminfo": lowWithSwap, "proc/2/status": "RssAnon: 900000 kB"}},
 		{name: "a request covers the use", changes: files{"proc/4/oom_score_adj": "600", "proc/5/oom_score_adj": "600"}, want: till},
 		{name: "only small containers", changes: files{leakDir + "/memory.stat": "anon 30000000", "proc/6/status": ""}},
+		{name: "a needed pod that is merely the largest", spared: []string{"12-34"}, want: till},
+		{name: "a needed pod that is clearly the leak", spared: []string{"12-34"}, changes: files{leakDir + "/memory.stat": "anon 900000000"}, want: leak},
+		{name: "a large needed pod beside a leak", spared: []string{"12-34"}, want: till, changes: files{
+			leakDir + "/memory.stat": "anon 900000000", "proc/6/status": "RssAnon: 300000 kB",
+		}},
+		{name: "only needed pods", spared: []string{"12-34", "06"}, want: leak},
 		{name: "atoll's own container", changes: files{"proc/self/cgroup": "0::" + leakV2}, want: till},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -95,6 +102,7 @@ func TestGuardChoosesAContainer(t *testing.T) {
 				killed = append(killed, pid)
 				return nil
 			}}
+			g.Spared = func(uid string) bool { return slices.Contains(row.spared, uid) }
 			g.Check()
 			if !slices.Equal(killed, row.want) {
 				t.Errorf("killed %v, want %v", killed, row.want)

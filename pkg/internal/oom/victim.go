@@ -11,6 +11,10 @@ import (
 // smallestVictimKiB spares containers whose death would not help, as when the host's own software takes the memory.
 const smallestVictimKiB = 32 << 10
 
+// A container that is needed to trade dies before the others only if it is clearly the leak: it exceeds its request by
+// 1/leakShare of the memory, and by leakFactor times as much as any other. Otherwise it dies when no other is left.
+const leakShare, leakFactor = 4, 4
+
 // containerPath matches the cgroups of the cgroupfs and systemd drivers, without those that a container has created.
 var containerPath = regexp.MustCompile(`^.*/kubepods.*pod([0-9a-f_-]+)(?:\.slice)?/(?:cri-containerd-)?([0-9a-f]+)(?:\.scope)?`)
 
@@ -23,6 +27,7 @@ type container struct {
 	adjust  int64       // the highest oom_score_adj
 	usedKiB int64       // resident anonymous memory
 	canSwap bool
+	spared  bool // needed to trade
 }
 
 type usage struct {
@@ -34,11 +39,20 @@ type usage struct {
 // process. The result is nil if no container should die.
 func (u usage) victim(totalKiB, swapFreeKiB int64) (worst *container) {
 	score := func(c *container) int64 { return c.usedKiB + c.adjust*totalKiB/1000 }
-	for _, c := range u.containers {
-		// Guaranteed and critical pods have negative adjustments, and are left to the kernel.
-		if c.adjust > 0 && c.usedKiB >= smallestVictimKiB && (worst == nil || score(c) > score(worst)) {
-			worst = c
+	worstOf := func(spared bool) (worst *container) {
+		for _, c := range u.containers {
+			// Guaranteed and critical pods have negative adjustments, and are left to the kernel.
+			if c.spared == spared && c.adjust > 0 && c.usedKiB >= smallestVictimKiB && (worst == nil || score(c) > score(worst)) {
+				worst = c
+			}
 		}
+		return worst
+	}
+	// The kubelet lowers the adjustment from 1000 by the request's share of the memory.
+	aboveRequest := func(c *container) int64 { return score(c) - totalKiB }
+	worst = worstOf(false)
+	if needed := worstOf(true); worst == nil || (needed != nil && aboveRequest(needed) >= max(totalKiB/leakShare, leakFactor*aboveRequest(worst))) {
+		worst = needed
 	}
 	// Free swap helps only if the larger consumer can use it. A leak still dies: the host's resident memory shrinks
 	// as the leak pushes that memory into swap.
@@ -94,7 +108,7 @@ func (g *Guard) measure(group cgroup) *container {
 	// The kubelet sets this limit to 0. Without the file, as on cgroup v1, nothing keeps a container from swap.
 	limit, unlimited := strconv.ParseInt(g.read(group.dir, "memory.swap.max"), 10, 64)
 	return &container{
-		cgroup: group, parents: map[int]int{},
+		cgroup: group, parents: map[int]int{}, spared: g.Spared != nil && g.Spared(group.podUID),
 		usedKiB: max(numberAfter(stat, "anon "), numberAfter(stat, "total_rss ")) >> 10,
 		canSwap: unlimited != nil || limit-numberAfter(g.read(group.dir, "memory.swap.current"), "") >= floorKiB<<10,
 	}
