@@ -41,6 +41,8 @@ type Config struct {
 	LocateVolume func(*corev1.PersistentVolume) string
 	// BeforeSandbox, if set, is called before each start of a pod's sandbox.
 	BeforeSandbox func(pod types.UID)
+	// Evictions, if set, changes the order of evictions, and lets the node evict pods.
+	Evictions *Evictions
 }
 
 // New returns the component. It is ready when its health endpoint answers.
@@ -90,6 +92,11 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 	}
 	if err := recordEvents(ctx, deps, server); err != nil {
 		return fmt.Errorf("prepare: %w", err)
+	}
+	if k.cfg.Evictions != nil && deps.Recorder != nil {
+		if err := k.cfg.Evictions.attach(ctx, deps); err != nil {
+			return fmt.Errorf("prepare: %w", err)
+		}
 	}
 	removeTornVolumeRecords(server.RootDirectory, cmp.Or(k.log, slog.Default()))
 	go process.AwaitHealthy(ctx, fmt.Sprintf("http://%s:%d/healthz", server.HealthzBindAddress, server.HealthzPort), ready)
