@@ -45,6 +45,9 @@ const (
 	NotAssessed       TradeCause = "NotAssessed"
 	NoApps            TradeCause = "NoApps"
 
+	DiskOverloaded  TradeCause = "DiskOverloaded"
+	WebhookBlocking TradeCause = "WebhookBlocking"
+
 	VirtualIPConflict      TradeCause = "VirtualIPConflict"
 	VirtualIPOutsideSubnet TradeCause = "VirtualIPOutsideSubnet"
 	VirtualIPRefused       TradeCause = "VirtualIPRefused"

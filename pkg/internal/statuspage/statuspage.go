@@ -210,6 +210,10 @@ func reasonWords(r status.TradeReason) string {
 		return "Too many requests to " + prose.List(r.Names) + " fail or are slow."
 	case status.CannotRestart:
 		return "Some apps would not start again. Do not switch the machines off."
+	case status.DiskOverloaded:
+		return "An app has overloaded the disk of " + prose.List(r.Names) + "."
+	case status.WebhookBlocking:
+		return "Apps cannot start again, because their security check " + prose.List(r.Names) + " is not running."
 	case status.BackupFailing:
 		return "Backups do not work."
 	case status.ForwardingFailing:

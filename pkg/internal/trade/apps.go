@@ -79,7 +79,7 @@ func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) st
 		case w.Replicas == 0 && w.Kind != "DaemonSet":
 			app.Why = "scaled to 0"
 		case !hasPods:
-			app.Why = "no pod exists"
+			app.Why = noPod
 		}
 		apps = append(apps, app)
 	}

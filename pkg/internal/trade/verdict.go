@@ -39,6 +39,9 @@ type Facts struct {
 	// Breaches holds, by app of the fleet, its breached metric rules with their figures.
 	Breaches map[string][]string
 	Restarts RestartRisk
+	// DiskOverloads holds, by node, the pods that have lately filled or saturated its disk.
+	DiskOverloads map[string]string
+	Webhooks      []Webhook
 }
 
 // Server is a server that belongs to the site.
@@ -58,8 +61,9 @@ type reason struct {
 
 // Decide returns the verdict. Causes come before what follows from them: a lost quorum, then volumes, apps and checks.
 func Decide(f Facts) status.Trade {
-	reasons := slices.Concat(f.addressFaultReasons(), f.Networks.reasons(), f.volumeReasons(), f.spaceReasons())
-	reasons = slices.Concat(reasons, f.podNetworkReasons(), f.appReasons(), f.checkReasons(), f.breachReasons())
+	reasons := slices.Concat(f.addressFaultReasons(), f.Networks.reasons(), f.webhookReasons(true), f.overloadReasons())
+	reasons = slices.Concat(reasons, f.volumeReasons(), f.spaceReasons())
+	reasons = slices.Concat(reasons, f.podNetworkReasons(), f.appReasons(), f.checkReasons(), f.webhookReasons(false), f.breachReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
 	reasons = slices.Concat(f.Hardware.powerReasons(), f.sicknessReasons(), f.serverReasons(), f.voterReasons(), reasons, f.Restarts.reasons())
 	reasons = slices.Concat(reasons, f.backupReasons(), f.Hardware.faultReasons(), f.forwardingReasons(), f.retainedReasons())

@@ -22,6 +22,7 @@ import (
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
+	"github.com/atollhq/atoll/pkg/internal/needed"
 	"github.com/atollhq/atoll/pkg/internal/podprobe"
 	"github.com/atollhq/atoll/pkg/internal/trade"
 	"github.com/atollhq/atoll/pkg/internal/ups"
@@ -59,6 +60,7 @@ type Site struct {
 	Admin       kubernetes.Interface
 	Core        coreinformers.Interface
 	CorrectPods func([]corev1.Pod)
+	Needed      *needed.Index
 	// Volumes and Backups are nil with an external datastore.
 	Volumes func(context.Context) ([]volumeapi.Volume, error)
 	Backups func(context.Context) (volumeapi.BackupStatus, error)

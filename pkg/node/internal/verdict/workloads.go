@@ -28,6 +28,7 @@ func (m *member) listWorkloads(ctx context.Context, f *trade.Facts) {
 		f.Unlisted = "server " + m.Node + " is starting"
 		return
 	}
+	f.DiskOverloads = m.diskOverloads()
 	workloads, err := m.workloads(ctx)
 	var claims *corev1.PersistentVolumeClaimList
 	if err == nil {
@@ -41,7 +42,9 @@ func (m *member) listWorkloads(ctx context.Context, f *trade.Facts) {
 		f.Unlisted = "the API does not answer on " + m.Node
 		return
 	}
-	f.Apps, f.Claims = trade.Apps(workloads, m.pods(), health.KnownFault), claims.Items
+	pods := m.pods()
+	f.Apps, f.Claims = trade.Apps(workloads, pods, health.KnownFault), claims.Items
+	f.Webhooks = m.blockingWebhooks(pods, namespaces.Items)
 	trade.MarkGuests(f.Apps, namespaces.Items)
 	if m.Volumes == nil {
 		return
