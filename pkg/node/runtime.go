@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/pkg/node/internal/diskreserve"
 	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/run"
@@ -19,6 +20,7 @@ import (
 func (n *Node) addRuntime(g *run.Group) (unpacked, loader *run.Handle) {
 	unpacked = g.Add(n.programs())
 	daemon := g.Add(n.containerd(), run.Needs(unpacked), run.Restartable())
+	g.Add(&diskreserve.Reserve{Dir: filepath.Join(n.paths.Containerd, "reserve"), Socket: ContainerdSocket, Log: n.log}, run.Needs(daemon), run.Restartable())
 	images := n.imageLoader()
 	n.trouble(images.Problems)
 	return unpacked, g.Add(images, run.Needs(daemon), run.Restartable())
