@@ -28,6 +28,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/endpoints"
 	"github.com/atollhq/atoll/pkg/internal/hostnet"
 	"github.com/atollhq/atoll/pkg/internal/kubeminor"
+	"github.com/atollhq/atoll/pkg/internal/needed"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/settings/store"
 	"github.com/atollhq/atoll/pkg/internal/sitebackup"
@@ -104,6 +105,7 @@ type Node struct {
 	// Our own parts reach the API with the identity that their work needs, and no more.
 	asKubelet, asAgent, asController kubernetes.Interface
 	informers                        informers.SharedInformerFactory // as agent; started by the component of that name
+	needed                           *needed.Index
 
 	endpoints *endpoints.View  // set under mu by addNetwork
 	networks  *networks.Filter // set by addWorkload

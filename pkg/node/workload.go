@@ -7,6 +7,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/internal/needed"
 	"github.com/atollhq/atoll/pkg/internal/oom"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
@@ -15,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/internal/layout"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
+	"github.com/atollhq/atoll/pkg/node/internal/podguard"
 	"github.com/atollhq/atoll/pkg/node/internal/shimgroups"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/storage"
@@ -23,9 +25,18 @@ import (
 // addWorkload adds what every node needs to run pods. api is ready when the API answers, site when it also knows the rights of our parts.
 func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle) error {
 	n.addDiskKeys(g)
+	n.needed = needed.New(n.asAgent, n.informers.Core().V1())
+	evictions := &kubelet.Evictions{Spared: n.needed.Spared}
+	guard := podguard.New(podguard.Config{
+		Node: n.cfg.NodeName, Server: n.cfg.Role == config.Server, DataDir: n.cfg.DataDir, Core: n.informers.Core().V1(),
+		Needed: n.needed, Kubelet: evictions, Client: n.asKubelet, Log: n.log,
+	})
+	evictions.Leaked = guard.Leaked
+	n.advise(guard.Problems)
+	g.Add(guard, run.Needs(site))
 	kills := &health.MemoryKills{
 		Node: n.cfg.NodeName, Pods: n.informers.Core().V1().Pods().Lister(), Events: n.asKubelet.CoreV1().Events(""),
-		CountFile: layout.RunDir + "/memory-kills", Log: n.log,
+		CountFile: layout.RunDir + "/memory-kills", Spared: n.needed.Spared, Log: n.log,
 	}
 	n.advise(kills.Problems)
 	g.Add(kills)
@@ -51,14 +62,14 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	if err != nil {
 		return err
 	}
-	g.Add(n.kubelet(), run.Needs(api, loader, configured, images, devices), run.Lingers())
+	g.Add(n.kubelet(evictions, guard), run.Needs(api, loader, configured, images, devices), run.Lingers())
 	g.Add(n.followProfile(), run.Needs(configured, site))
 	n.addKubeProxy(g, api, unpacked)
 	n.addHostNetwork(g, unpacked)
 	return n.devices.Add(g, site, n.paths, n.settings.Current, &n.health, n.log)
 }
 
-func (n *Node) kubelet() run.Component {
+func (n *Node) kubelet(evictions *kubelet.Evictions, guard *podguard.Guard) run.Component {
 	if err := machine.EnsureHosts("/etc/hosts"); err != nil {
 		n.log.Warn("this host has no /etc/hosts, without which no pod starts", "err", err)
 	}
@@ -87,7 +98,11 @@ func (n *Node) kubelet() run.Component {
 		}
 		return kubelet.New(kubelet.Config{
 			ConfigFile: n.paths.KubeletConfig, Args: n.kubeletArgs(), UserArgs: n.cfg.KubeletArgs, FeatureGates: kubeargs.FeatureGates,
-			AwaitStart: n.ups.AwaitStart, LocateVolume: storage.Locator(n.cfg.StoragePath()),
+			Evictions: evictions, LocateVolume: storage.Locator(n.cfg.StoragePath()),
+			AwaitStart: func(ctx context.Context, pod types.UID) {
+				guard.AwaitStart(ctx, pod)
+				n.ups.AwaitStart(ctx, pod)
+			},
 			BeforeSandbox: func(pod types.UID) {
 				err := shims.Assign(ctx, pod)
 				if err != nil {

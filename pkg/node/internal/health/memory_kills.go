@@ -33,6 +33,7 @@ const (
 type MemoryKills struct {
 	Node      string
 	Pods      listers.PodLister
+	Spared    func(*corev1.Pod) bool // needed to trade
 	Events    typedcorev1.EventInterface
 	CountFile string // must last until the next boot, like the kernel's counter to which the count is added
 	Log       *slog.Logger
@@ -53,11 +54,16 @@ func (m *MemoryKills) Run(ctx context.Context, ready func()) error {
 	recorder := events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: m.Name(), Host: m.Node})
 	guard := oom.Guard{
 		Root: "/", Signal: func(pid int) error { return syscall.Kill(pid, syscall.SIGKILL) },
-		Report: func(k oom.Kill) { m.report(recorder, k) }, Log: m.Log,
+		Report: func(k oom.Kill) { m.report(recorder, k) }, Log: m.Log, Spared: m.spared,
 	}
 	ready()
 	guard.Run(ctx)
 	return nil
+}
+
+func (m *MemoryKills) spared(uid string) bool {
+	pods, _ := m.Pods.List(labels.Everything()) // listing a cache does not fail
+	return slices.ContainsFunc(pods, func(pod *corev1.Pod) bool { return string(pod.UID) == uid && m.Spared(pod) })
 }
 
 func (m *MemoryKills) report(recorder record.EventRecorder, k oom.Kill) {
