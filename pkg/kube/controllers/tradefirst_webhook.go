@@ -25,12 +25,14 @@ func webhookUnreachable(err error) bool {
 func (p *tradeFirst) requestEviction(ctx context.Context, victim, backend *corev1.Pod) error {
 	status := victim.Status.DeepCopy()
 	message := fmt.Sprintf("Evicted to make room for %s, the backend of an admission webhook without which no pod can be replaced.", klog.KObj(backend))
-	if !podutil.UpdatePodCondition(status, &corev1.PodCondition{
+	changed := podutil.UpdatePodCondition(status, &corev1.PodCondition{
 		Type: needed.EvictionRequested, Status: corev1.ConditionTrue, Reason: corev1.PodReasonPreemptionByScheduler, Message: message,
-	}) {
+	})
+	if !changed {
 		return nil
 	}
-	if err := util.PatchPodStatus(ctx, p.handle.ClientSet(), victim.Name, victim.Namespace, &victim.Status, status); err != nil {
+	err := util.PatchPodStatus(ctx, p.handle.ClientSet(), victim.Name, victim.Namespace, &victim.Status, status)
+	if err != nil {
 		return fmt.Errorf("request the eviction of pod %s: %w", klog.KObj(victim), err)
 	}
 	return nil

@@ -94,7 +94,8 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 		return fmt.Errorf("prepare: %w", err)
 	}
 	if k.cfg.Evictions != nil && deps.Recorder != nil {
-		if err := k.cfg.Evictions.attach(ctx, deps); err != nil {
+		err = k.cfg.Evictions.attach(ctx, deps)
+		if err != nil {
 			return fmt.Errorf("prepare: %w", err)
 		}
 	}

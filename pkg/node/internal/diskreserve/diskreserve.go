@@ -69,14 +69,19 @@ func (r *Reserve) Run(ctx context.Context, ready func()) error {
 // low is true while there is too little room to refill.
 func (r *Reserve) adjust(recording bool) (low bool, err error) {
 	var disk unix.Statfs_t
-	if err := unix.Statfs(filepath.Dir(r.Dir), &disk); err != nil {
+	err = unix.Statfs(filepath.Dir(r.Dir), &disk)
+	if err != nil {
 		return false, fmt.Errorf("read the free space: %w", err)
 	}
 	available, countsInodes := disk.Bavail*uint64(disk.Bsize), disk.Files > 0 //nolint:gosec // block sizes are positive
 	if available > 8*slices*sliceBytes && (!countsInodes || disk.Ffree > 8*slices) {
 		return false, r.refill()
 	}
-	if !recording || r.hasRoom() {
+	if !recording {
+		return true, nil
+	}
+	room := r.hasRoom()
+	if room {
 		return true, nil
 	}
 	return true, r.release()
@@ -94,7 +99,8 @@ func (r *Reserve) slice(i int) string { return filepath.Join(r.Dir, strconv.Itoa
 
 func (r *Reserve) release() error {
 	for i := slices - 1; i >= 0; i-- {
-		if err := os.Remove(r.slice(i)); !errors.Is(err, fs.ErrNotExist) {
+		err := os.Remove(r.slice(i))
+		if !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -103,14 +109,16 @@ func (r *Reserve) release() error {
 
 // refill allocates blocks without writing them. A power cut may leave empty slices, which the next call completes.
 func (r *Reserve) refill() error {
-	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
+	err := os.MkdirAll(r.Dir, 0o700)
+	if err != nil {
 		return fmt.Errorf("reserve disk space: %w", err)
 	}
 	for i := range slices {
 		if info, err := os.Stat(r.slice(i)); err == nil && info.Size() == sliceBytes {
 			continue
 		}
-		if err := allocate(r.slice(i), sliceBytes); err != nil {
+		err = allocate(r.slice(i), sliceBytes)
+		if err != nil {
 			return fmt.Errorf("reserve disk space: %w", err)
 		}
 	}

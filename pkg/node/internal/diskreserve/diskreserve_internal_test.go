@@ -16,7 +16,8 @@ func TestAnExitFindsRoomOnADiskThatIsKeptFull(t *testing.T) {
 	for resource, fillerBytes := range map[string]int64{"blocks": 1 << 20, "inodes": 1} {
 		t.Run(resource, func(t *testing.T) {
 			disk := t.TempDir()
-			if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=160m,nr_inodes=3000"); err != nil {
+			err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=160m,nr_inodes=3000")
+			if err != nil {
 				t.Skipf("a small file system needs root: %v", err)
 			}
 			t.Cleanup(func() { checktest.NoError(t, unix.Unmount(disk, 0)) })
@@ -39,7 +40,8 @@ func TestAnExitFindsRoomOnADiskThatIsKeptFull(t *testing.T) {
 					}
 				}
 				adjust(false, slices-exit)
-				if err := write(1); !errors.Is(err, unix.ENOSPC) {
+				err := write(1)
+				if !errors.Is(err, unix.ENOSPC) {
 					t.Fatalf("a write before the exit: %v", err)
 				}
 				adjust(true, slices-exit-1)

@@ -41,7 +41,8 @@ func follow(ctx context.Context, conn *grpc.ClientConn, exited func()) {
 			return
 		}
 		var exit apievents.TaskExit
-		if proto.Unmarshal(envelope.GetEvent().GetValue(), &exit) == nil && exit.ID == exit.ContainerID { // not a probe's process
+		err = proto.Unmarshal(envelope.GetEvent().GetValue(), &exit)
+		if err == nil && exit.ID == exit.ContainerID { // not a probe's process
 			exited()
 		}
 	}

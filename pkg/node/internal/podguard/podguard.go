@@ -105,7 +105,8 @@ func (g *Guard) evictOnRequest(ctx context.Context, object any) {
 		return
 	}
 	grace := min(ptr.Deref(pod.Spec.TerminationGracePeriodSeconds, needed.VictimGraceSeconds), needed.VictimGraceSeconds)
-	if err := g.cfg.Kubelet.Evict(ctx, pod, grace, message); err != nil {
+	err := g.cfg.Kubelet.Evict(ctx, pod, grace, message)
+	if err != nil {
 		g.cfg.Log.Warn("cannot evict a pod for the scheduler", "pod", nameOf(pod), "err", err)
 	}
 }

@@ -34,16 +34,25 @@ func (g *Guard) watchDisk(ctx context.Context, d disk) {
 	flushes := flusher{disk: d}
 	busy, at := d.busyTime(), time.Now()
 	for range loop.Every(ctx, time.Second) {
-		if 2*(d.busyTime()-busy) >= time.Since(at) && flushes.slow(ctx) {
-			for from := d.sample(); flushes.slow(ctx); {
-				if time.Since(from.at) >= window {
-					to := d.sample()
-					g.relieve(ctx, d, saturating(from, to))
-					from = to
-				}
-			}
+		if 2*(d.busyTime()-busy) >= time.Since(at) {
+			g.watchFlushes(ctx, d, &flushes)
 		}
 		busy, at = d.busyTime(), time.Now()
+	}
+}
+
+// watchFlushes returns at the first flush that is not slow.
+func (g *Guard) watchFlushes(ctx context.Context, d disk, flushes *flusher) {
+	var from sample
+	for flushes.slow(ctx) {
+		switch {
+		case from.at.IsZero():
+			from = d.sample()
+		case time.Since(from.at) >= window:
+			to := d.sample()
+			g.relieve(ctx, d, saturating(from, to))
+			from = to
+		}
 	}
 }
 
@@ -91,7 +100,8 @@ func (g *Guard) relieve(ctx context.Context, d disk, loads []load) {
 			continue
 		}
 		g.record(pod, offence{deed: deed}) // first, so that no replacement can slip through
-		if err := g.cfg.Kubelet.Evict(ctx, pod, 1, "The pod saturated the node's disk, which sales depend on."); err != nil {
+		err := g.cfg.Kubelet.Evict(ctx, pod, 1, "The pod saturated the node's disk, which sales depend on.")
+		if err != nil {
 			g.cfg.Log.Warn("cannot evict a pod that saturates the disk", "pod", nameOf(pod), "err", err)
 		}
 		d.kill(pod.UID) // the runtime may itself be waiting for the disk
