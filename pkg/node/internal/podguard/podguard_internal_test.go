@@ -42,6 +42,7 @@ type node struct {
 
 func (n *node) busyTime() time.Duration { return min(time.Since(n.start), n.lasts) }
 func (*node) kill(types.UID)            {}
+func (*node) discard(types.UID)         {}
 
 func (n *node) flush() {
 	n.mu.Lock()
@@ -207,6 +208,27 @@ func TestTheCountersOfBothCgroupVersions(t *testing.T) {
 		}
 		if s := m.sample(); len(s.pods) != 1 || s.pods[uid] != (podIO{issued: 5000, pending: 320}) || s.moved != 4096 || m.busyTime() != 1500*time.Millisecond {
 			t.Errorf("%s: %+v, busy for %s", dir, s, m.busyTime())
+		}
+	}
+}
+
+func TestDiscardEmptiesOnlyThePodsOwnEmptyDirs(t *testing.T) {
+	m := machine{root: t.TempDir()}
+	path := func(name string) string { return filepath.Join(m.root, "var/lib/kubelet/pods", name) }
+	const scratch = "hog/volumes/kubernetes.io~empty-dir/scratch/"
+	want := map[string]int64{
+		scratch + "videos/1": 0, "hog/volumes/kubernetes.io~csi/data/table": largeFile, "db/volumes/kubernetes.io~empty-dir/tmp/sort": largeFile,
+	}
+	for name := range want {
+		checktest.NoError(t, os.MkdirAll(filepath.Dir(path(name)), 0o700))
+		checktest.NoError(t, os.WriteFile(path(name), make([]byte, largeFile), 0o600))
+	}
+	checktest.NoError(t, os.Symlink("../../kubernetes.io~csi/data/table", path(scratch+"file")))
+	checktest.NoError(t, os.Symlink(path("db"), path(scratch+"directory")))
+	m.discard("hog")
+	for name, size := range want {
+		if got := checktest.Must(os.Stat(path(name))).Size(); got != size {
+			t.Errorf("%s has %d bytes, want %d", name, got, size)
 		}
 	}
 }

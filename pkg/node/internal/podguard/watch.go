@@ -27,6 +27,7 @@ type disk interface {
 	flush()
 	sample() sample
 	kill(pod types.UID)
+	discard(pod types.UID)
 }
 
 // watchDisk reads one counter each second. Only a busy disk is flushed, and only a slow one has its pods measured.
@@ -103,8 +104,10 @@ func (g *Guard) relieve(ctx context.Context, d disk, loads []load) {
 		err := g.cfg.Kubelet.Evict(ctx, pod, 1, "The pod saturated the node's disk, which sales depend on.")
 		if err != nil {
 			g.cfg.Log.Warn("cannot evict a pod that saturates the disk", "pod", nameOf(pod), "err", err)
+			continue
 		}
-		d.kill(pod.UID) // the runtime may itself be waiting for the disk
+		d.kill(pod.UID)       // the runtime may itself be waiting for the disk
+		go d.discard(pod.UID) // may wait for the disk
 	}
 }
 
