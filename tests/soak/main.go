@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -58,16 +59,22 @@ func dispatch(ctx context.Context, words []string) error {
 }
 
 func newSoak(words []string) (s *soak, err error) {
-	s = &soak{root: ".", commit: commit(), since: time.Now().Add(-freshFor), out: os.Stdout}
+	s = &soak{root: ".", commit: commit(), fresh: freshness{since: time.Now().Add(-freshFor)}, out: os.Stdout}
 	if text := os.Getenv("FOR"); text != "" {
 		if s.limit, err = time.ParseDuration(text); err != nil || s.limit <= 0 {
 			return nil, fmt.Errorf("FOR=%s is no positive duration\nTry:   FOR=60m or FOR=2h", text)
 		}
 	}
 	if text := os.Getenv("SINCE"); text != "" {
-		if s.since, err = time.Parse(time.DateOnly, text); err != nil {
+		if s.fresh.since, err = time.Parse(time.DateOnly, text); err != nil {
 			return nil, fmt.Errorf("SINCE=%s is no date\nTry:   SINCE=%s", text, time.Now().Format(time.DateOnly))
 		}
+	}
+	switch err := s.fresh.readReleases(s.root); {
+	case errors.Is(err, errNoHistory):
+		fmt.Fprintf(os.Stderr, "Warning: only their age makes passes stale: %v\nTry:     a full clone\n", err)
+	case err != nil:
+		return nil, err
 	}
 	if s.all, err = allUnits(os.DirFS(s.root)); err != nil {
 		return nil, err

@@ -8,9 +8,6 @@ import (
 
 func (r row) hasFailed() bool { return r.result == failed || r.result == broken || r.result == flaky }
 
-// stale reports whether the unit lacks a pass since the given time.
-func (r row) stale(since time.Time) bool { return r.result != passed || r.date.Before(since) }
-
 // after returns the row to record when r follows the row before.
 func (r row) after(before row) row {
 	switch {
@@ -30,14 +27,14 @@ func (r row) after(before row) row {
 }
 
 // order sorts the units by urgency, for a soak of the given commit.
-func (t table) order(units []unit, commit string, since time.Time) []unit {
+func (t table) order(units []unit, commit string, fresh freshness) []unit {
 	rank := func(u unit) int {
 		switch r := t[u.name]; {
 		case r.result == failed || r.hasFailed() && r.commit != commit:
 			return 0
 		case r.hasFailed(): // a third run of the same code would take the start of every slice, and show nothing new
 			return 3
-		case r.stale(since) && !u.repetition:
+		case fresh.stale(r) && !u.repetition:
 			return 1
 		}
 		return 2

@@ -50,9 +50,9 @@ func TestAShortenedRunIsNoPass(t *testing.T) {
 			s.all[i].env = []string{"CUTS=100", "NODES=3"}
 		}
 		checktest.NoError(t, table{
-			"passed-earlier": {result: passed, commit: "old", date: s.since},
-			"passed-here":    {result: passed, commit: "new", date: s.since},
-			"failed":         {result: failed, commit: "old", date: s.since},
+			"passed-earlier": {result: passed, commit: "old", date: s.fresh.since},
+			"passed-here":    {result: passed, commit: "new", date: s.fresh.since},
+			"failed":         {result: failed, commit: "old", date: s.fresh.since},
 		}.write(s.file(), s.all))
 		checktest.NoError(t, s.run(t.Context()))
 		s.want(t, "failed never passed-earlier passed-here", shortened, shortened, passed, failed)

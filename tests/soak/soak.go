@@ -17,7 +17,7 @@ import (
 type soak struct {
 	root, commit string
 	all, chosen  []unit
-	since        time.Time     // older passes are stale
+	fresh        freshness
 	limit        time.Duration // zero for none
 	began        time.Time
 	out          io.Writer
@@ -33,7 +33,7 @@ func (s *soak) run(ctx context.Context) error {
 	s.began = time.Now()
 	fmt.Fprintf(s.out, "soak: %d units are selected; Ctrl-C ends the running one\n", len(s.chosen))
 	counts := map[result]int{}
-	for _, u := range initial.order(s.chosen, s.commit, s.since) {
+	for _, u := range initial.order(s.chosen, s.commit, s.fresh) {
 		outcome, err := s.runUnit(ctx, u, initial[u.name])
 		if err != nil {
 			return err

@@ -24,7 +24,8 @@ type scripted struct {
 }
 
 func newScripted(t *testing.T, names ...string) *scripted {
-	s := &scripted{soak: soak{root: t.TempDir(), commit: "new", since: time.Now().Add(-freshFor), out: io.Discard}}
+	s := &scripted{soak: soak{root: t.TempDir(), commit: "new", out: io.Discard}}
+	s.fresh.since = time.Now().Add(-freshFor)
 	checktest.NoError(t, os.MkdirAll(filepath.Dir(s.file()), 0o755))
 	for _, name := range names {
 		s.all = append(s.all, unit{name: name, takes: 10 * time.Minute, repetition: name == "repetition"})

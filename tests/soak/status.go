@@ -19,12 +19,12 @@ func (s *soak) status() error {
 	var scenarios, repetitions count
 	w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "STALE\tTAKES\tLATEST RESULT")
-	for _, u := range rows.order(s.chosen, s.commit, s.since) {
+	for _, u := range rows.order(s.chosen, s.commit, s.fresh) {
 		r, c := rows[u.name], &scenarios
 		if u.repetition {
 			c = &repetitions
 		}
-		if c.all++; !r.stale(s.since) {
+		if c.all++; !s.fresh.stale(r) {
 			continue
 		}
 		c.stale++
@@ -36,7 +36,7 @@ func (s *soak) status() error {
 	total := func(kind string, c count) {
 		if c.all > 0 {
 			fmt.Fprintf(w, "%d of %d %s have passed since %s; the others take about %.1f hours\n",
-				c.all-c.stale, c.all, kind, s.since.Format(time.DateOnly), c.takes.Hours())
+				c.all-c.stale, c.all, kind, s.fresh, c.takes.Hours())
 		}
 	}
 	total("scenarios", scenarios)
