@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -75,24 +74,10 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// patient stretches a time that an idle machine keeps by the number of tasks that wait for a core of this one.
-func patient(d time.Duration) time.Duration {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return d
-	}
-	load, err := strconv.ParseFloat(strings.Fields(string(text))[0], 64)
-	if err != nil {
-		return d
-	}
-	return time.Duration(float64(d) * min(8, max(1, load/float64(runtime.NumCPU()))))
-}
-
 // within returns a context for one step. d is for an idle machine.
 func within(t *testing.T, d time.Duration, what string) context.Context {
 	t.Helper()
-	d = patient(d)
-	ctx, cancel := context.WithTimeoutCause(t.Context(), d, fmt.Errorf("%s took longer than %s", what, d.Round(time.Second)))
+	ctx, cancel := lab.Deadline(t.Context(), d, what)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -100,32 +85,13 @@ func within(t *testing.T, d time.Duration, what string) context.Context {
 // errFinal ends eventually at once.
 type errFinal struct{ error }
 
+func (errFinal) Final() {}
+
 // eventually calls look until it returns nil, and fails the test when that takes longer than d on an idle machine.
 func eventually(t *testing.T, d time.Duration, what string, look func(context.Context) error) {
 	t.Helper()
-	if err := poll(within(t, d, what), look); err != nil {
+	if err := lab.Poll(within(t, d, what), look); err != nil {
 		t.Fatal(err)
-	}
-}
-
-func poll(ctx context.Context, look func(context.Context) error) error {
-	began := time.Now()
-	for last := errors.New("nothing seen yet"); ; {
-		asked := time.Now()
-		err := look(ctx)
-		var final errFinal
-		if err == nil || errors.As(err, &final) {
-			return err
-		}
-		if ctx.Err() != nil {
-			return fmt.Errorf("%w; last seen: %w", context.Cause(ctx), last)
-		}
-		last = err
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w; last seen: %w", context.Cause(ctx), last)
-		case <-time.After(lab.Pause(time.Since(began), time.Since(asked))):
-		}
 	}
 }
 

@@ -379,7 +379,7 @@ func rollingUpdate(t *testing.T, w *workloads) {
 		})
 	}
 	w.apply(t, w.apps, strings.ReplaceAll(helloDeployment, `name: VERSION, value: "1"`, `name: VERSION, value: "2"`))
-	err := poll(ctx, func(ctx context.Context) error {
+	err := lab.Poll(ctx, func(ctx context.Context) error {
 		d, err := w.kube.AppsV1().Deployments(w.apps).Get(ctx, "hello", metav1.GetOptions{})
 		if err != nil {
 			return err

@@ -193,20 +193,18 @@ func (h *hubProcess) kubectl(args ...string) string {
 	return h.atoll(append([]string{"kubectl"}, args...)...)
 }
 
-// eventually waits until check succeeds.
+// eventually waits until check succeeds. d is for an idle machine.
 func eventually(t *testing.T, d time.Duration, what string, check func() error) {
 	t.Helper()
-	began := time.Now()
-	for {
-		asked := time.Now()
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Since(began) > d {
-			t.Fatalf("%s: %v", what, err)
-		}
-		time.Sleep(lab.Pause(time.Since(began), time.Since(asked)))
+	ctx, cancel := lab.Deadline(context.Background(), d, what) // cleanups wait too, after the test's context has ended
+	defer cancel()
+	if lab.Poll(ctx, func(context.Context) error { return check() }) == nil {
+		return
+	}
+	// The deadline does not interrupt these checks, so a slow one may have looked long before it.
+	err := check()
+	if err != nil {
+		t.Fatalf("%v; last seen: %v", context.Cause(ctx), err)
 	}
 }
 

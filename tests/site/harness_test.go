@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -164,24 +163,13 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// patient stretches a time that an idle machine keeps by the number of tasks that wait for a core of this one.
-func patient(d time.Duration) time.Duration {
-	text, err := os.ReadFile("/proc/loadavg")
-	if err != nil {
-		return d
-	}
-	load, err := strconv.ParseFloat(strings.Fields(string(text))[0], 64)
-	if err != nil {
-		return d
-	}
-	return time.Duration(float64(d) * min(8, max(1, load/float64(runtime.NumCPU()))))
-}
+// patient is for timeouts that must be known in advance; waits use within.
+func patient(d time.Duration) time.Duration { return lab.Stretch(d) }
 
 // within returns a context for one step. d is for an idle machine.
 func within(t *testing.T, d time.Duration, what string) context.Context {
 	t.Helper()
-	d = patient(d)
-	ctx, cancel := context.WithTimeoutCause(t.Context(), d, fmt.Errorf("%s took longer than %s", what, d.Round(time.Second)))
+	ctx, cancel := lab.Deadline(t.Context(), d, what)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -189,23 +177,7 @@ func within(t *testing.T, d time.Duration, what string) context.Context {
 // eventually calls look until it returns nil, and fails the test when that takes longer than d on an idle machine.
 func eventually(t *testing.T, d time.Duration, what string, look func(context.Context) error) {
 	t.Helper()
-	ctx := within(t, d, what)
-	began := time.Now()
-	for last := errors.New("nothing seen yet"); ; {
-		asked := time.Now()
-		err := look(ctx)
-		if err == nil {
-			return
-		}
-		if ctx.Err() == nil {
-			last = err
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%v; last seen: %v", context.Cause(ctx), last)
-		case <-time.After(lab.Pause(time.Since(began), time.Since(asked))):
-		}
-	}
+	must(t, lab.Poll(within(t, d, what), look))
 }
 
 // on runs a program on a box and returns its standard output.

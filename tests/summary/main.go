@@ -15,6 +15,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/atollhq/atoll/tests/internal/pressure"
 )
 
 type event struct {
@@ -117,6 +119,7 @@ func (t *tally) endOfPackage(e event, key string, w io.Writer) {
 			t.again = append(t.again, e.Package+"\n")
 		}
 		fmt.Fprintf(w, "FAIL  %s\n%s", e.Package, strings.Join(t.output[key], ""))
+		fmt.Fprintf(w, "      pressure: %s\n", pressure.Read())
 	}
 	delete(t.output, key)
 }

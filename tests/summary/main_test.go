@@ -27,7 +27,7 @@ func TestCountsWhatRan(t *testing.T) {
 	if !slices.Equal(count.again, []string{"p A\n"}) {
 		t.Errorf("to run again: %q", count.again)
 	}
-	for _, want := range []string{"broken", "needs root", "FAIL  p"} {
+	for _, want := range []string{"broken", "needs root", "FAIL  p", "pressure: "} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the report lacks %q:\n%s", want, out.String())
 		}

@@ -11,6 +11,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/atollhq/atoll/tests/internal/pressure"
 )
 
 // Need is software that `make test` does not install. scripts/peers installs each under the constant's name.
@@ -49,13 +51,13 @@ const (
 )
 
 // Smoke declares a test of `make test`.
-func Smoke(testing.TB, time.Duration, ...Need) {}
+func Smoke(t testing.TB, _ time.Duration, _ ...Need) { logPressureOnFailure(t) }
 
 // CI declares a test that .ci/run adds.
-func CI(testing.TB, time.Duration, ...Need) {}
+func CI(t testing.TB, _ time.Duration, _ ...Need) { logPressureOnFailure(t) }
 
 // Full declares a test that `make test PART=all` adds.
-func Full(testing.TB, time.Duration, ...Need) {}
+func Full(t testing.TB, _ time.Duration, _ ...Need) { logPressureOnFailure(t) }
 
 // Soak declares a test that only the soak runs. The soak also runs the tiers above, in their long form.
 func Soak(t testing.TB, takes time.Duration, _ ...Need) {
@@ -63,6 +65,7 @@ func Soak(t testing.TB, takes time.Duration, _ ...Need) {
 	if !Long() {
 		t.Skipf("takes about %s: run `scripts/soak %s`, or set ATOLL_SOAK", takes, t.Name())
 	}
+	logPressureOnFailure(t)
 }
 
 // Manual declares a benchmark or a recorder of fixtures, which runs only when the variable is set.
@@ -71,6 +74,16 @@ func Manual(t testing.TB, variable string) {
 	if os.Getenv(variable) == "" {
 		t.Skipf("measures or records, and is no check: set %s", variable)
 	}
+}
+
+// logPressureOnFailure helps to tell a test that starved from one that found a bug.
+func logPressureOnFailure(t testing.TB) {
+	began := pressure.Read()
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("pressure during the test: %s", pressure.Read().Since(began))
+		}
+	})
 }
 
 // Long reports whether tests take their long form.
