@@ -29,7 +29,9 @@ func fleetStatus(s Streams) *cli.Command {
 		Name:  "status",
 		Usage: "summarise the fleet's sites, newest release, apps and alerts",
 		Description: "With --watch, follow the newest release until each of its rollouts is done, halted, held or undone.\n" +
-			"The exit code is then 3 unless all of them are done. Without a terminal, each change prints one line.\n\n" +
+			"The exit code is then 3 unless all of them are done, and the last lines name the failed sites, the cause and the\n" +
+			"next command. A terminal shows each wave's progress. Without a terminal, each change prints one line, and the\n" +
+			"explanation goes to standard error.\n\n" +
 			"Examples:\n\n   atoll fleet status\n   atoll fleet status --watch\n   atoll fleet status --watch -o json",
 		Flags: hubFlags(
 			cmdline.Wait("keep updating until the rollouts of the newest release have ended"),
@@ -38,7 +40,7 @@ func fleetStatus(s Streams) *cli.Command {
 		),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 			if c.Bool("wait") {
-				return cmdline.WithinTimeout(c, func(ctx context.Context) error { return watchStatus(ctx, s, c.String("output"), h.Status) })
+				return cmdline.WithinTimeout(c, func(ctx context.Context) error { return watchStatus(ctx, s, c.String("output"), h) })
 			}
 			st, err := h.Status(c.Context)
 			if err != nil {

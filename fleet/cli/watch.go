@@ -25,24 +25,38 @@ const (
 	failuresInARow = 30
 )
 
+// watchedHub is what a watch reads.
+type watchedHub interface {
+	Status(ctx context.Context) (hubapi.Status, error)
+	Rollout(ctx context.Context, name string) (*api.Rollout, error)
+	RolloutFailures(ctx context.Context, name string) (hubapi.RolloutFailures, error)
+}
+
 // watchStatus follows the newest release until none of its rollouts can advance without an operator. It returns
 // term.ErrProblems when a rollout is not done.
-func watchStatus(ctx context.Context, s Streams, format string, ask func(context.Context) (hubapi.Status, error)) error {
+func watchStatus(ctx context.Context, s Streams, format string, h watchedHub) error {
 	// A Windows console prints escape sequences literally unless a program enables them.
 	inPlace := format == "table" && term.IsTerminal(s.Out) && runtime.GOOS != "windows"
 	p := &progress{w: s.Out, format: format, inPlace: inPlace, began: time.Now()}
+	return p.watch(ctx, s, h)
+}
+
+func (p *progress) watch(ctx context.Context, s Streams, h watchedHub) error {
 	failures := 0
 	for {
-		st, err := ask(ctx)
+		st, err := h.Status(ctx)
 		switch {
 		case err == nil:
 			failures = 0
+			if p.inPlace {
+				p.waves.refresh(ctx, h, st)
+			}
 			if err := p.show(s, st); err != nil {
 				return err
 			}
 			if p.over(st) {
 				noteAbsent(s.Err, st)
-				return p.end(st)
+				return p.end(ctx, s, h, st)
 			}
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -70,6 +84,7 @@ type progress struct {
 	noneOf  string
 	last    *hubapi.Status
 	sources []hubapi.SourceProblem
+	waves   waveChart
 	lines   int // that are on the terminal
 }
 
@@ -103,6 +118,7 @@ func (p *progress) show(s Streams, st hubapi.Status) error {
 	var text bytes.Buffer
 	n := newestProgress(st)
 	fmt.Fprintf(&text, "%s %s %d/%d  %s\n", st.Newest, bar(n.Active, n.Sites), n.Active, n.Sites, time.Since(p.began).Round(time.Second))
+	text.WriteString(p.waves.draw(time.Now()))
 	// Long lines wrap, and then what is above would not be written over.
 	st.Troubles, st.Sources, st.Rollouts = nil, nil, slices.Clone(st.Rollouts)
 	for i := range st.Rollouts {
@@ -150,16 +166,23 @@ func noteAbsent(w io.Writer, st hubapi.Status) {
 	}
 }
 
-// end reports the rollouts that are not done.
-func (p *progress) end(st hubapi.Status) error {
+// end explains the rollouts that are not done. Where scripts may read the standard output, the explanation stays out.
+func (p *progress) end(ctx context.Context, s Streams, h watchedHub, st hubapi.Status) error {
 	left := unfinished(st)
 	if len(left) == 0 {
 		return nil
 	}
-	if p.inPlace { // its lines have no reasons
-		for _, r := range left {
-			fmt.Fprintln(p.w, rolloutLine(r))
+	w := s.Err
+	if p.inPlace {
+		w = p.w
+	}
+	for _, r := range left {
+		found, err := h.RolloutFailures(ctx, r.Name)
+		if err != nil {
+			found.Warnings = []string{fmt.Sprintf("the failures of %s are not shown: %v", r.Name, err)}
 		}
+		printWarnings(s.Err, found.Warnings)
+		fmt.Fprint(w, "\n", explainStop(r, found.Groups))
 	}
 	return term.ErrProblems
 }

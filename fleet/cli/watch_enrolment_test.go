@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -36,10 +35,10 @@ func TestWatchOfAPushBeforeEnrolment(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var out bytes.Buffer
 				asked := 0
-				err := watchStatus(t.Context(), Streams{Out: &out, Err: &out}, "table", func(context.Context) (hubapi.Status, error) {
+				err := watchStatus(t.Context(), Streams{Out: &out, Err: &out}, "table", scriptedHub{status: func() (hubapi.Status, error) {
 					asked++
 					return row.answers[asked-1], nil
-				})
+				}})
 				if err != nil || asked != len(row.answers) || !strings.Contains(out.String(), row.want) {
 					t.Errorf("ended after %d answers with %v:\n%s", asked, err, &out)
 				}

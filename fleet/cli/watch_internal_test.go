@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -45,13 +44,13 @@ func TestWatchStatus(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var out, errs bytes.Buffer
 				asked := 0
-				err := watchStatus(t.Context(), Streams{Out: &out, Err: &errs}, "table", func(context.Context) (hubapi.Status, error) {
+				err := watchStatus(t.Context(), Streams{Out: &out, Err: &errs}, "table", scriptedHub{status: func() (hubapi.Status, error) {
 					asked++
 					if row.answers[asked-1].Newest == "" {
 						return hubapi.Status{}, errors.New("connection refused")
 					}
 					return row.answers[asked-1], nil
-				})
+				}})
 				if !errors.Is(err, row.want) || asked != len(row.answers) {
 					t.Errorf("ended after %d answers: %v", asked, err)
 				}
