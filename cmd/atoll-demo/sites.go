@@ -36,6 +36,7 @@ func (s sites) run(ctx context.Context, in io.Reader, log *slog.Logger) error {
 	simulation, err := sim.New(sim.Config{
 		Hub: s.hubURL, Roots: roots, Name: s.name, Sites: count, Nodes: nodes, Log: log,
 		PerSecond: 20, Healthy: 3 * time.Second, Bad: "broken-on-purpose",
+		Verdicts: true, ClosedFor: 20 * time.Second, // a real site waits as long before its first rollback
 		Tokens: func(context.Context, int) (string, error) { return strings.TrimSpace(string(token)), nil },
 		Event:  func(string, map[string]any) {},
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // judge is what a site says of its apps: one whose bundle or variables hold the text of Config.Bad has gone back to the last good one, if there was any. It is
@@ -18,9 +19,9 @@ func (t *site) judge(want *wire.Desired, now time.Time) []wire.AppStatus {
 	for _, a := range want.Apps {
 		st := wire.AppStatus{Name: a.Name, Bundle: a.Bundle, Wanted: a.Bundle, State: wire.StateHealthy, Objects: 1, Since: now}
 		if t.sim.fails(a) {
-			st.State, st.Text = wire.StateDegraded, "simulated failure"
+			st.State, st.Text = wire.StateDegraded, t.sim.failure(a.Name)
 			if good := t.good[a.Name]; good != "" {
-				st.State, st.Text, st.Bundle = wire.StateRolledBack, "rolled back: simulated failure", good
+				st.State, st.Text, st.Bundle = wire.StateRolledBack, string(statustext.RolledBack)+st.Text, good
 			}
 		} else {
 			t.good[a.Name] = a.Bundle

@@ -56,6 +56,10 @@ type Config struct {
 	// Event is told what happens, one line each.
 	Event func(name string, facts map[string]any)
 	Log   *slog.Logger
+	// Verdicts makes sites report whether they can trade, in texts that say "simulated". An app that fails then closes
+	// its site for ClosedFor, until the site has rolled the app back.
+	Verdicts  bool
+	ClosedFor time.Duration
 }
 
 // Sim is a running simulation.
@@ -217,6 +221,7 @@ type site struct {
 	hash  wire.Digest      // of apps
 	known []wire.AppStatus // what the hub has been told
 	sent  bool
+	trade *wire.Trade // nil without Config.Verdicts
 
 	good   map[string]wire.Digest // the last good bundle of each app
 	recent [][]wire.Digest        // the bundles of the last releases, which are on the disk
@@ -228,6 +233,7 @@ type site struct {
 
 func (s *Sim) newSite(name string, id enrol.Identity) *site {
 	t := &site{sim: s, name: name, id: id, poked: make(chan struct{}, 1), good: map[string]wire.Digest{}, hash: wire.StatesHash(nil)}
+	t.trade = s.verdict(nil)
 	t.client = channel.NewClient(channel.ClientConfig{
 		URL: s.cfg.Hub, Proxy: direct, Server: s.server, Log: s.cfg.Log, Dial: s.cfg.Line.dialer(&s.meter), Hello: t.hello, Online: t.online,
 		Identity: func() (channel.Identity, error) {
@@ -237,6 +243,10 @@ func (s *Sim) newSite(name string, id enrol.Identity) *site {
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasPrefix(r.URL.Path, wire.PathReach) && r.URL.Query().Has("follow") {
 				followed(w, r)
+				return
+			}
+			if s.cfg.Verdicts && asksForFailureLog(r) {
+				serveNoFailureLog(w)
 				return
 			}
 			if strings.HasPrefix(r.URL.Path, runapi.Path) {
@@ -278,6 +288,9 @@ func (t *site) hello() wire.Hello {
 func (t *site) online(ctx context.Context) {
 	t.sim.online.Add(1)
 	defer t.sim.online.Add(-1)
+	if t.sim.cfg.Verdicts {
+		t.sent = false // the hub has marked the last connection's verdict as old
+	}
 	for ctx.Err() == nil {
 		err := t.round(ctx)
 		if err != nil && ctx.Err() == nil {
@@ -355,9 +368,13 @@ func (t *site) fetch(ctx context.Context, w wire.Welcome) error {
 	if t.sim.cfg.Healthy > 0 && !retry.Sleep(ctx, time.Duration(rand.Int64N(int64(t.sim.cfg.Healthy)))) {
 		return ctx.Err()
 	}
+	if bad && t.sim.cfg.Verdicts {
+		t.stopTrading(ctx, want)
+	}
 	now := time.Now().UTC().Truncate(time.Second)
 	t.mu.Lock()
 	t.now, t.apps, t.sent = want, t.judge(want, now), false
+	t.trade = t.sim.verdict(t.apps)
 	t.hash = wire.StatesHash(t.apps)
 	t.keep(want)
 	t.mu.Unlock()
@@ -436,7 +453,7 @@ func (t *site) blob(ctx context.Context, a wire.App, have wire.Digest) error {
 // report sends what has changed, as a site does.
 func (t *site) report(ctx context.Context, all bool) error {
 	t.mu.Lock()
-	r := wire.Report{Epoch: 1, All: all, States: t.hash, Nodes: t.sim.cfg.Nodes, Time: time.Now().UTC()}
+	r := wire.Report{Epoch: 1, All: all, States: t.hash, Nodes: t.sim.cfg.Nodes, Trade: t.trade, Time: time.Now().UTC()}
 	now := t.apps
 	for _, a := range now {
 		if was, told := find(t.known, a.Name); all || !told || was.Bundle != a.Bundle || was.Wanted != a.Wanted || was.State != a.State || was.Text != a.Text {

@@ -56,6 +56,7 @@ func TestDemo(t *testing.T) {
 	}
 	t.Log(printed)
 	dir = find(t, printed, `(?s)SIMULATED.*removes (.+)\.\n`)
+	find(t, printed, `100 can trade, 0 at risk, 0 cannot trade, 0 unknown`)
 	checkHub(t, printed, dir)
 
 	commands := func(heading string) string { return find(t, printed, heading+`.*:\n((?:  .*\n)+)`) }
@@ -64,7 +65,8 @@ func TestDemo(t *testing.T) {
 		exitCode      int
 	}{
 		{"A good push", `100 of 100 sites get something new`, 0},
-		{"A bad push", `(?i)halted`, 3},
+		{"A bad push", `Cause: +the site could not trade.*simulated.*\n +Sites: +simulated-.*rolled back(?s:.*)Try: .*atoll fleet`, 3},
+		{"See for how long", `simulated-`, 0},
 		{"A typo", `service\.yaml:\d+.*prots`, 0},
 	} {
 		shell := exec.Command("sh", "-ec", commands("In a second terminal")+commands(step.heading))
