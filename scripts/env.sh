@@ -18,11 +18,18 @@ GO_HERE=$(go_env GOVERSION) # "go1.26.8"
 GO_HERE=${GO_HERE##*go}
 GOARCH=${GOARCH:-$HOST_ARCH}
 
-# Every binary is linked without debugging information, so the compiler need not write any. The flag is part of the cache
-# key: it is in the environment so that the builds which tests start, and those of earlier releases, share one cache.
-NO_DWARF=-gcflags=all=-dwarf=false
+# The flags are also in the environment, so that host tools, linters, the builds which tests start and those of earlier
+# releases share one cache.
 GOFLAGS=$(go_env GOFLAGS)
-[[ $GOFLAGS == *-gcflags* ]] || GOFLAGS="${GOFLAGS:+$GOFLAGS }$NO_DWARF"
+default_flag() { [[ $GOFLAGS == *"${1%%=*}"* ]] || GOFLAGS="${GOFLAGS:+$GOFLAGS }${2:-$1}"; }
+default_flag "-tags=$GO_TAGS"
+default_flag -trimpath
+default_flag -buildvcs=false
+# Every binary is linked without debugging information, so the compiler need not write any.
+default_flag -gcflags=all=-dwarf=false
+# The compiler, the linker and vet collect garbage less often, up to a soft limit for each process. Exported variables
+# would also reach tests and the product. -toolexec is not part of the cache key.
+default_flag -toolexec "'-toolexec=env GOGC=400 GOMEMLIMIT=2GiB'"
 export GOFLAGS
 
 # go_from VERSION: the Go of this machine is at least that.
@@ -139,6 +146,16 @@ size_of() { awk -v b="$(wc -c <"$1")" 'BEGIN { printf "%.1f MiB", b / 1048576 }'
 
 # host_go is go for tools that run during a build for another architecture.
 host_go() { env GOARCH= CGO_ENABLED=0 go "$@"; }
+
+# long_build WHAT [NAME=VALUE...] -- ARGUMENT... is go build without cgo, and shows the packages done and the time left.
+# The last argument is the package. The variables apply to that build alone, because the reporter runs on this machine.
+long_build() {
+	local what=$1 variables=(CGO_ENABLED=0)
+	shift
+	while [ "$1" != -- ]; do variables+=("$1") && shift; done
+	GOOS='' patiently "$what" host_go build -C "$ROOT" "${GO_FLAGS[@]}" -o out/bin/progress ./scripts/progress || return
+	env "${variables[@]}" "$ROOT/out/bin/progress" -what "$what" -elapsed "${SECONDS}s" -- "${GO_FLAGS[@]}" "${@:2}"
+}
 
 # one_at_a_time NAME waits until no other run of a script holds NAME, and holds it until this script ends.
 one_at_a_time() {
