@@ -53,7 +53,7 @@ func (s *shop) runSickCase(c sickCase) {
 	cured := time.Now()
 	p.restore(returnsAlone)
 	whole = true
-	s.logf("whole %s after the cure; no sales for %v", time.Since(cured).Round(time.Second), s.sales.outages(cured))
+	s.logf("whole %s after the cure, with %d refused sales", time.Since(cured).Round(time.Second), len(s.sales.refused(cured)))
 	if lost := s.lostSales(); len(lost) > 0 {
 		s.t.Errorf("%d acknowledged sales are lost, the first of %s", len(lost), lost[0].ended.UTC().Format(time.TimeOnly))
 		s.sales.forgive(lost) // or every later case would fail too
