@@ -32,9 +32,13 @@ func TestShopCommonTrouble(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		begin func(*shop) (end func() error)
+		// drains means that begin moves pods itself.
+		drains bool
 	}{
-		{"loss", (*shop).loseFramesEverywhere}, {"busy-cpus", (*shop).keepCPUsBusy}, {"slow-disks", (*shop).slowAllDisks},
-		{"small-server", (*shop).shrinkLeader}, // last, because the owner's taint stays
+		{name: "loss", begin: (*shop).loseFramesEverywhere},
+		{name: "busy-cpus", begin: (*shop).keepCPUsBusy},
+		{name: "slow-disks", begin: (*shop).slowAllDisks},
+		{name: "small-server", begin: (*shop).shrinkLeader, drains: true}, // last, because the owner's taint stays
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := opened.in(t)
@@ -43,13 +47,15 @@ func TestShopCommonTrouble(t *testing.T) {
 			before := s.awaitLayout()
 			end := c.begin(s)
 			defer func() {
-				noError(t, end())
+				if err := end(); err != nil {
+					t.Error(err)
+				}
 				if t.Failed() {
 					s.keepLogs(fmt.Sprintln("no sales for", s.sales.outages(time.Time{})))
 				}
 			}()
-			if c.name == "small-server" {
-				before = s.awaitLayout() // the owner has moved the pods
+			if c.drains {
+				before = s.awaitLayout()
 			}
 			s.wantNothingMoves(before, length)
 		})
