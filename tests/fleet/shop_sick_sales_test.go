@@ -21,6 +21,8 @@ const (
 	closedAfter = 2 * time.Second
 	// resumeTarget is how long single refusals still count as the outage, and not against the share afterwards.
 	resumeTarget = 30 * time.Second
+	// outageTail is how long refusals after an outage still belong to it: the nodes learn of a new pod one by one.
+	outageTail = 3 * time.Second
 	// steadyAfter is how long sales must have gone on to count as resumed.
 	steadyAfter = 20 * time.Second
 	leastShare  = 0.99
@@ -87,7 +89,7 @@ func countTakings(began time.Time, sales []sale) (t takings) {
 		if closure {
 			t.closed += gap
 		}
-		if closure || (refused && lastSold < resumeTarget) {
+		if closure || (refused && (lastSold < resumeTarget || lastSold-t.resumed < outageTail)) {
 			t.resumed = t.length
 		}
 		lastSold, refused = t.length, false
@@ -118,7 +120,8 @@ func TestCountTakings(t *testing.T) {
 		"a failover":        {func(i int) bool { return i >= 2 && i < 12 }, takings{59 * s, 11 * s, 12 * s, 48, 48}},
 		"closed to the end": {func(i int) bool { return i >= 2 }, takings{59 * s, 58 * s, 59 * s, 1, 0}},
 		"a late closure":    {func(i int) bool { return i >= 40 && i < 45 }, takings{59 * s, 6 * s, 45 * s, 15, 15}},
-		"every third fails": {func(i int) bool { return i%3 == 1 }, takings{59 * s, 0, 29 * s, 31, 21}},
+		"a closure's tail":  {func(i int) bool { return i/10 == 3 || i == 41 }, takings{59 * s, 11 * s, 42 * s, 18, 18}},
+		"every fifth fails": {func(i int) bool { return i%5 == 1 }, takings{59 * s, 0, 27 * s, 33, 27}},
 	} {
 		var began time.Time
 		sales := make([]sale, 60)

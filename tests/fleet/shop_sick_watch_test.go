@@ -63,7 +63,7 @@ func (r sickRecord) String() string {
 	if r.ended {
 		text += ", machine off"
 	}
-	return text + fmt.Sprintf("; promise %s; load %.0f to %.0f; cause: %q; hub: %s", r.promise, slices.Min(r.loads), slices.Max(r.loads), r.cause, r.verdict)
+	return text + fmt.Sprintf("; promise %s; load %.0f to %.0f; mark: %.120s; hub: %s", r.promise, slices.Min(r.loads), slices.Max(r.loads), r.cause, r.verdict)
 }
 
 func mentionsAny(text string, words ...string) bool {
