@@ -119,6 +119,7 @@ func (c *cluster) put(ctx context.Context, path string, docs []Document, prune [
 	order(docs)
 	set := objectset.NewObjectSet()
 	var present []Document
+	leftOut := false
 	for _, d := range docs {
 		ok, err := c.known(d.Object.GroupVersionKind())
 		if err == nil && !ok {
@@ -127,6 +128,8 @@ func (c *cluster) put(ctx context.Context, path string, docs []Document, prune [
 		}
 		if err != nil {
 			r.add(d, err)
+			leftOut = leftOut || !errors.Is(err, errNoKind)
+			prune = slices.DeleteFunc(slices.Clone(prune), func(gvk schema.GroupVersionKind) bool { return gvk == d.Object.GroupVersionKind() })
 			continue
 		}
 		if d.Object.GetKind() == "Namespace" && slices.Contains(immortal, d.Object.GetName()) {
@@ -140,6 +143,10 @@ func (c *cluster) put(ctx context.Context, path string, docs []Document, prune [
 		}
 		present = append(present, d)
 		set.Add(d.Object)
+	}
+	// An object that a failed request has left out of the set would be removed as if the file no longer had it.
+	if leftOut {
+		return r
 	}
 	var old []schema.GroupVersionKind
 	for _, gvk := range prune {

@@ -283,3 +283,22 @@ func TestEveryErrorHasARemedy(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailedDiscoveryRemovesNothing(t *testing.T) {
+	const text = "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n"
+	a := newAPI(t)
+	a.ok(a.put("f", text))
+	a.cluster = deploy.NewCluster(a.kinds, a.client) // as on another server, which does not know the kind yet
+	failed := false
+	a.kinds.PrependReactor("get", "resource", func(ktesting.Action) (bool, runtime.Object, error) {
+		if failed {
+			return false, nil, nil
+		}
+		failed = true
+		return true, nil, errors.New("unexpected EOF")
+	})
+	r := a.put("f", text, schema.GroupVersionKind{Version: "v1", Kind: "Namespace"})
+	if kept := a.get(nss, "", "shop") != nil; len(r.Errs) != 1 || !kept {
+		t.Errorf("errors: %+v; the namespace is kept: %t", r.Errs, kept)
+	}
+}
