@@ -77,6 +77,14 @@ func (s *Store) TransferLeader(ctx context.Context) error {
 	return m.group.TransferLeader(ctx, 0)
 }
 
+// AvoidLeader names a member that should lead only if no other can, or none with 0.
+func (s *Store) AvoidLeader(memberID uint64) {
+	m := s.current()
+	if m != nil {
+		m.group.Avoid(memberID)
+	}
+}
+
 // RequestLeadership asks the leader to hand over to this member, and does not wait for the result.
 func (s *Store) RequestLeadership() {
 	if m := s.current(); m != nil {

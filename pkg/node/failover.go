@@ -42,7 +42,7 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 		Removed: w.Removed, Movable: movable, Steady: fence.Steady, Guarded: failover.Guarded(pods, claims, volumes),
 		Fitness: &failover.Fitness{
 			Standings: site.fitness.Standings, Claims: claims, Volumes: volumes, SoleCopies: n.volumes.SoleCopies,
-			Needed: func(pod *corev1.Pod) bool { return need.Of("", pod.Labels[need.Label]) == need.Needed },
+			Needed: func(pod *corev1.Pod) bool { return n.needed.Of(pod) == need.Needed },
 		},
 	}, n.log)
 	n.trouble(controller.Problems, health.Fenced(fence.Problems))

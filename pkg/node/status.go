@@ -46,8 +46,8 @@ func (n *Node) statusPage(began time.Time) run.Component {
 		for _, c := range expiring {
 			r.Problems = append(r.Problems, status.Problem{Severity: status.Degraded, Text: c.Text(r.Now), Remedy: c.Remedy})
 		}
-		if f := n.fitness.Load(); f != nil && f.OthersHaveQuorum() {
-			health.WithdrawRecovery(r.Problems)
+		if f := n.fitness.Load(); f != nil && f.QuorumInReach() {
+			health.WithdrawRecovery(&r)
 		}
 		r.Conclude()
 		return r

@@ -502,7 +502,7 @@ func (g *Group) handOver() bool {
 func (g *Group) successor(but ...uint64) uint64 {
 	best, match := raft.None, uint64(0)
 	g.raw.WithProgress(func(id uint64, typ raft.ProgressType, pr tracker.Progress) {
-		if id != g.self && !slices.Contains(but, id) && typ == raft.ProgressTypePeer && g.reachable(id) && pr.State == tracker.StateReplicate && pr.Match >= match {
+		if id != g.self && id != g.avoided.Load() && !slices.Contains(but, id) && typ == raft.ProgressTypePeer && g.reachable(id) && pr.State == tracker.StateReplicate && pr.Match >= match {
 			best, match = id, pr.Match
 		}
 	})

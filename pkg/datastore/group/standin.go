@@ -40,10 +40,11 @@ func (g *Group) stand() {
 	if !g.silent(first) {
 		return
 	}
-	rank, votes := uint64(0), false
+	rank, votes, avoided := uint64(0), false, g.avoided.Load()
 	for _, id := range g.sm.ConfState().Voters {
 		votes = votes || id == g.self
-		if id < g.self && id != g.lead {
+		earlier := g.self == avoided || (id < g.self && id != avoided)
+		if earlier && id != g.self && id != g.lead {
 			rank++
 		}
 	}

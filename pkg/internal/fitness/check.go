@@ -26,6 +26,7 @@ type Check struct {
 	mu    sync.Mutex
 	began time.Time // zero unless the work is under way
 	took  time.Duration
+	usual time.Duration // a moving average of took
 	last  Trouble
 }
 
@@ -45,11 +46,12 @@ func (c *Check) Start(ctx context.Context) <-chan struct{} {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.last, c.took, c.began = trouble, time.Since(c.began), time.Time{}
+		c.usual = (3*c.usual + min(c.took, checkEvery)) / 4
 	}()
 	return done
 }
 
-// Result returns the present trouble, if any, and how long the work takes.
+// Result returns the present trouble, if any, and how long the work takes now or usually, whichever is longer.
 func (c *Check) Result() (Trouble, time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,11 +60,11 @@ func (c *Check) Result() (Trouble, time.Duration) {
 		took = max(took, time.Since(c.began))
 	}
 	if c.last.Exists() || took <= c.Within {
-		return c.last, took
+		return c.last, max(took, c.usual)
 	}
 	trouble := c.Late
 	trouble.Delay = took
-	return trouble, took
+	return trouble, max(took, c.usual)
 }
 
 // repeat runs the work while wanted returns true, until ctx ends.

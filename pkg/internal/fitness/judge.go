@@ -1,6 +1,7 @@
 package fitness
 
 import (
+	"fmt"
 	"slices"
 	"time"
 )
@@ -44,6 +45,8 @@ type Standing struct {
 	// Troubled means that the server's own checks have failed for a while, whatever its peers' do.
 	Troubled bool
 	Trouble  Trouble
+	// Figures says, for the log, how a server that is not sound compares in the recent window.
+	Figures string
 	// Stopped has the IDs of the orders that the server is known to have carried out.
 	Stopped []string
 	// Hung is how long neither atoll nor the replicator has answered on a machine that is up.
@@ -88,12 +91,18 @@ func (v views) compare(subject string, servers []Server, window func(Record) Tal
 	return c
 }
 
+func (c comparison) String() string {
+	return fmt.Sprintf("work failed %.0f s (peers %.0f s), answers missed %.0f s (peers %.0f s, not prompt %.0f s)",
+		c.troubled.Seconds(), c.peersHindered.Seconds(), c.missed.Seconds(), c.peersUnusable.Seconds(), c.peersUnprompt.Seconds())
+}
+
 func (c comparison) worseAtWork(limit time.Duration) bool {
 	return c.troubled >= limit && c.troubled >= troubleFactor*max(c.peersHindered, c.peersUnusable)
 }
 
 func (c comparison) worseAtAnswering(missed, limit time.Duration) bool {
-	return missed >= limit && missed >= lateFactor*c.peersUnprompt
+	// Peers that are merely strained already answer several times as fast, so they need a smaller lead.
+	return missed >= limit && missed >= lateFactor*c.peersUnusable && 2*missed >= 3*c.peersUnprompt
 }
 
 func (c comparison) level() bool {
@@ -123,6 +132,9 @@ func (v views) judge(subject string, servers []Server) (s Standing) {
 	recent := v.compare(subject, servers, func(r Record) Tally { return r.Recent })
 	long := v.compare(subject, servers, func(r Record) Tally { return r.Long })
 	s.Sound = witnesses > 0 && (!failing || recent.level())
+	if witnesses > 0 && !s.Sound {
+		s.Figures = recent.String()
+	}
 	s.Troubled = failing && hindered >= recentLimit && !s.Trouble.Symptom
 	if !failing || witnesses < len(servers)-1 {
 		return s

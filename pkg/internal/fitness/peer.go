@@ -141,8 +141,9 @@ func (p *peer) record(now time.Time) Record {
 // cause names what most likely lies behind a failing server's record.
 func (p *peer) cause(now time.Time, recent Tally) Trouble {
 	answering := now.Sub(p.reportedAt) < absenceCap
+	starved := answering && p.trouble.Delay > 0 && recent.Late > recent.Hindered // which delays the disk's check too
 	switch {
-	case recent.Hindered > 0 && !p.trouble.Symptom:
+	case recent.Hindered > 0 && !p.trouble.Symptom && !starved:
 		return p.trouble
 	case p.report.Suspicion.Exists():
 		return p.report.Suspicion
@@ -150,7 +151,7 @@ func (p *peer) cause(now time.Time, recent Tally) Trouble {
 		return symptom("its network link loses packets", "replace its cable, and try another port of the switch")
 	case recent.Hindered > recent.missed():
 		return p.trouble
-	case answering && recent.Absent+recent.Excused == 0 && now.Sub(p.startingAt) > recentWindow:
+	case answering && now.Sub(p.startingAt) > recentWindow:
 		return symptom("it answers too slowly", "check its CPU load, temperature and memory, and then its link")
 	case !p.hungSince.IsZero():
 		return symptom("its processes hang", "switch the machine off and on; if this recurs, check its disk and memory")

@@ -117,3 +117,19 @@ func (m *Monitor) OthersHaveQuorum() bool {
 	}
 	return false
 }
+
+// QuorumInReach reports whether the site has quorum without this server, or enough servers answer to form one.
+func (m *Monitor) QuorumInReach() bool {
+	if m.OthersHaveQuorum() {
+		return true
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	answering := 1
+	for _, p := range m.peers {
+		if time.Since(p.reportedAt) < 2*freshFor {
+			answering++
+		}
+	}
+	return len(m.peers) > 0 && 2*answering > len(m.servers)
+}

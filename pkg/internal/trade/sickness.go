@@ -23,7 +23,7 @@ func (s Sickness) Describe(server string) (text, remedy string) {
 		text = server + " works again, and stays set aside for a while; the cause was: " + s.Cause
 		remedy = "wait; if this recurs, " + remedy
 	case s.Moved:
-		text += "; other nodes take over its pods"
+		text += "; its pods move to other nodes"
 	case s.Held != "":
 		text += "; its pods stay, because " + s.Held
 	default:

@@ -132,6 +132,8 @@ func (d description) assess() (api.State, *api.Problem) {
 			return api.Degraded, p
 		}
 		return api.Healthy, nil
+	case !d.Quorum && 2*len(d.Nodes) > len(d.Servers):
+		return api.Unavailable, problem("writes are stopped, because this server knows no leader", "check the links and disks of the servers, which answer")
 	case !d.Quorum:
 		return api.Unavailable, problem("writes are stopped, because a majority of the servers is out of reach", recoverQuorum)
 	case d.tiedTo != "" && !d.Servers.Has(d.tiedTo):
@@ -233,6 +235,7 @@ func (d description) copyProblem(c api.Copy) *api.Problem {
 	seen, _ := seenBy(d.owner.Engine, c.Node)
 	node, answers := d.Nodes[c.Node]
 	local := node.Volumes[d.record.ID].Copy
+	server, _ := d.Servers.Find(c.Node)
 	switch {
 	case !d.Servers.Has(c.Node):
 		return problem(fmt.Sprintf("%s has left the site", c.Node), "add a server with room for the volume")
@@ -240,6 +243,8 @@ func (d description) copyProblem(c api.Copy) *api.Problem {
 		return problem(fmt.Sprintf("the copy on %s is being brought up to date", c.Node), "nothing; `atoll volume list` shows the progress")
 	case seen.Health == engine.Full:
 		return problem(fmt.Sprintf("the disk of %s is full", c.Node), "free disk space on %s", c.Node)
+	case answers && server.Liveness == placement.Out:
+		return problem(fmt.Sprintf("%s is out of service", c.Node), "the copy is brought up to date when %s returns; `atoll status` says why it is away", c.Node)
 	case seen.Health == engine.Slow && answers:
 		return problem(fmt.Sprintf("the copy on %s is too slow to keep up", c.Node),
 			"the copy is tried again within five minutes; if this recurs, check the disk and the network link of %s", c.Node)

@@ -45,12 +45,20 @@ func Bounded(collect func(context.Context) status.Report, brief func() status.Re
 	}
 }
 
-// WithdrawRecovery replaces the advice to recover as the last survivor, for a server that knows that the others have
-// quorum. Following that advice would split the site.
-func WithdrawRecovery(problems []status.Problem) {
-	for i, p := range problems {
-		if strings.Contains(p.Remedy, "member recover") {
-			problems[i].Remedy = "the other servers have quorum without this one: check its cable, its switch port and its load"
+// WithdrawRecovery replaces the advice to recover as the last survivor, for a server that knows that the others are
+// not lost. Following that advice would split the site.
+func WithdrawRecovery(r *status.Report) {
+	withdraw := func(remedy *string) {
+		if strings.Contains(*remedy, "member recover") {
+			*remedy = "other servers still answer, so do not recover the quorum: check this server's cable, its switch port and its load"
+		}
+	}
+	for i := range r.Problems {
+		withdraw(&r.Problems[i].Remedy)
+	}
+	if r.Trade != nil {
+		for i := range r.Trade.Reasons {
+			withdraw(&r.Trade.Reasons[i].Remedy)
 		}
 	}
 }

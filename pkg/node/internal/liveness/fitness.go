@@ -17,6 +17,7 @@ import (
 
 	corelisters "k8s.io/client-go/listers/core/v1"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/internal/fitness"
@@ -27,6 +28,9 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/run"
 )
+
+// mostDoubts bounds the lines of one spell, since a dead server does worse for days.
+const mostDoubts = 8
 
 // FitnessConfig is what a server's Fitness needs.
 type FitnessConfig struct {
@@ -129,8 +133,27 @@ func (f *Fitness) Run(ctx context.Context, ready func()) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { f.moveLead(ctx) })
+	wg.Go(func() { f.logDoubts(ctx) })
 	wg.Go(func() { f.address.run(ctx, f.cfg.Address) })
 	return f.Monitor.Run(ctx, ready)
+}
+
+// logDoubts records, on the leader, why a server that fails is not set aside yet.
+func (f *Fitness) logDoubts(ctx context.Context) {
+	logged := map[string]int{}
+	for range loop.Every(ctx, 5*time.Second) {
+		_, leading := f.cfg.Store.Leading()
+		for server, s := range f.Standings() {
+			if !leading || s.Figures == "" || f.aside(server) {
+				delete(logged, server)
+				continue
+			}
+			logged[server]++
+			if logged[server] <= mostDoubts {
+				f.cfg.Log.Info("a server does worse than its peers", "node", server, "cause", s.Trouble.Cause, "figures", s.Figures)
+			}
+		}
+	}
 }
 
 // Announcer returns the component that runs for as long as the server is neither starting nor stopping.
@@ -177,7 +200,7 @@ func (f *Fitness) Sickness(server string) trade.Sickness {
 		mark := unfit.Of(node)
 		return trade.Sickness{
 			Cause: mark.Cause, Remedy: mark.Remedy, Held: mark.Held,
-			Aside: true, Moved: unfit.Vacated(node), Recovering: standing.Sound,
+			Aside: true, Moved: mark.Order.ID != "", Recovering: standing.Sound,
 		}
 	case standing.Troubled || standing.Impaired:
 		return trade.Sickness{Cause: standing.Trouble.Cause, Remedy: standing.Trouble.Remedy}

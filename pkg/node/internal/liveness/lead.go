@@ -39,9 +39,13 @@ func (f *Fitness) moveLead(ctx context.Context) {
 		members, standings, leaderID := *f.members.Load(), f.Standings(), f.cfg.Store.LeaderID()
 		leader := ""
 		var servers []candidate
+		var avoided uint64
 		for _, name := range slices.Sorted(maps.Keys(members)) {
 			if members[name].id == leaderID {
 				leader = name
+			}
+			if f.aside(name) {
+				avoided = members[name].id
 			}
 			node, err := f.cfg.Nodes.Get(name)
 			if err == nil {
@@ -49,6 +53,7 @@ func (f *Fitness) moveLead(ctx context.Context) {
 				servers = append(servers, candidate{name, s.Unfit || unfit.Aside(node), s.Sound, unfit.Spare(node)})
 			}
 		}
+		f.cfg.Store.AvoidLeader(avoided)
 		was := asking
 		asking = successor(leader, servers) == f.cfg.Node
 		if asking {
