@@ -58,7 +58,7 @@ func (n *Node) startDrive(lab record, r *nodeRecord) error {
 	if err != nil {
 		return remedy.Wrap(fmt.Errorf("start the drive: %w", err), "check that the kernel has FUSE")
 	}
-	return nil
+	return lab.Tree.FavourCPU(holdGroup) // a real drive does not wait for the CPU behind busy nodes
 }
 
 // stopDrive fails the requests that hang, and returns when nothing writes to the image any more.
