@@ -206,7 +206,7 @@ func (p *patient) judge(s sickness, r sickRecord) {
 	if r.named == 0 && len(r.mustName) > 0 {
 		p.t.Errorf("the hub has named none of %q: %s", r.mustName, r.verdict)
 	}
-	if r.twoHolders > twoHoldersFor {
+	if r.twoHolders > twoHoldersFor && !s.deaf {
 		p.t.Errorf("two servers have held the virtual IP for %s", r.twoHolders.Round(time.Second))
 	}
 	const recovery = "--last-survivor"

@@ -28,6 +28,8 @@ type sickness struct {
 	incurable bool
 	// hearsNobody lets the patient mention the recovery of a last survivor, since it cannot know of the others.
 	hearsNobody bool
+	// deaf lets the patient put the virtual IP on its interface: it receives no question for it, and announces nothing.
+	deaf bool
 	// answers demands that `atoll status` works on the patient.
 	answers bool
 	// returnsAlone leaves the patient's taints for atoll to remove, when the patient is the database's node.
@@ -75,7 +77,7 @@ func sicknesses() []sickness {
 		{name: "cpu-throttled", begin: func(p *patient) { p.limitCPU(0.1) }},
 
 		{name: "link-loss", begin: shape(lab.Shape{To: lossy, From: lossy})},
-		{name: "link-deaf", begin: shape(lab.Shape{To: lab.Quality{Loss: 1}}), hearsNobody: true},
+		{name: "link-deaf", begin: shape(lab.Shape{To: lab.Quality{Loss: 1}}), hearsNobody: true, deaf: true},
 		{name: "link-flap", begin: (*patient).flap, lasts: 50 * time.Second, hearsNobody: true},
 		{name: "link-one-peer", begin: (*patient).losePeer, names: func(p *patient) []string {
 			return []string{p.node.Hostname(), p.peer.Hostname()}

@@ -139,9 +139,11 @@ func (v views) judge(subject string, servers []Server) (s Standing) {
 	if !failing || witnesses < len(servers)-1 {
 		return s
 	}
-	s.Impaired = recent.worseAtWork(recentLimit) || recent.worseAtAnswering(recent.late, recentLimit) ||
+	missing := recent.worseAtAnswering(recent.missed, recentLimit)
+	repeatedly := long.late >= recentLimit // one absence adds only half of that
+	s.Impaired = (missing && repeatedly) || recent.worseAtWork(recentLimit) ||
 		long.worseAtWork(longLimit) || long.worseAtAnswering(long.late, longLimit)
-	s.Unfit = s.Impaired || recent.worseAtAnswering(recent.missed, recentLimit)
+	s.Unfit = s.Impaired || missing
 	s.Sound = s.Sound && !s.Unfit
 	return s
 }

@@ -86,7 +86,11 @@ func (p *peer) noteAnswer(now time.Time, a Answer, ownDelay time.Duration) {
 	}
 	p.asking, p.unanswered, p.unsupported, p.hungSince = time.Time{}, false, false, time.Time{}
 	p.report, p.reportedAt = a.Report, now
-	p.noteStatement(now, a.Statement, ownDelay)
+	statement := a.Statement
+	if !statement.Trouble.Exists() && a.Suspicion.Exists() && p.tally(now, longWindow).Late >= negligible {
+		statement.Trouble = a.Suspicion // confirmed, although its harm comes only in short fits
+	}
+	p.noteStatement(now, statement, ownDelay)
 }
 
 func (p *peer) noteStatement(now time.Time, s Statement, ownDelay time.Duration) {

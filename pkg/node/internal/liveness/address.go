@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/internal/fitness"
 	"github.com/atollhq/atoll/pkg/network/vip"
@@ -17,7 +18,7 @@ const (
 	// defendEvery keeps two machines that both defend one address from flooding the LAN.
 	defendEvery = time.Second
 	// rivalLasts is how long another device's claim explains late answers.
-	rivalLasts = time.Minute
+	rivalLasts = 30 * time.Second
 )
 
 // addressWatch defends the server's own address against a device that claims it, as in RFC 5227. A claim alone is no
@@ -32,8 +33,19 @@ func (w *addressWatch) run(ctx context.Context, addr netip.Addr) {
 	if !addr.Is4() {
 		return
 	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	newLAN := func() *vip.Interface { return vip.OnLANOf(func() netip.Addr { return addr }) }
+	// The rival also answers the other servers' questions, which this server does not see.
+	wg.Go(func() {
+		for range loop.Every(ctx, defendEvery) {
+			if w.suspicion().Exists() {
+				_ = newLAN().Announce(addr) // repeated in a second
+			}
+		}
+	})
 	for ; ctx.Err() == nil; retry.Sleep(ctx, 5*time.Second) {
-		lan := vip.OnLANOf(func() netip.Addr { return addr })
+		lan := newLAN()
 		_ = lan.Watch(ctx, addr, func(by net.HardwareAddr) { // fails while the link is down
 			if w.meet(by) {
 				_ = lan.Announce(addr) // the next claim is answered again
