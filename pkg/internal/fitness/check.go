@@ -25,21 +25,22 @@ type Check struct {
 
 	mu    sync.Mutex
 	began time.Time // zero unless the work is under way
+	done  chan struct{}
 	took  time.Duration
 	usual time.Duration // a moving average of took
 	last  Trouble
 }
 
-// Start begins the work, unless it is under way. The channel is closed when this run has ended, and nil without one.
+// Start begins the work, unless it is under way. The channel is closed when that run has ended.
 // Nobody waits for the goroutine, because a call to a hung disk cannot be interrupted.
 func (c *Check) Start(ctx context.Context) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.began.IsZero() {
-		return nil
+		return c.done
 	}
-	c.began = time.Now()
 	done := make(chan struct{})
+	c.began, c.done = time.Now(), done
 	go func() {
 		defer close(done)
 		trouble := c.Work(ctx)
@@ -71,7 +72,7 @@ func (c *Check) Result() (Trouble, time.Duration) {
 func (c *Check) repeat(ctx context.Context, wanted func() bool) {
 	for {
 		if wanted() {
-			loop.WaitUntil(ctx, c.Start(ctx), time.After(checkEvery))
+			loop.Wait(ctx, c.Start(ctx))
 		}
 		pause := checkEvery
 		trouble, _ := c.Result()

@@ -47,7 +47,7 @@ func TestCheckThatHangs(t *testing.T) {
 		}}
 		done := check.Start(t.Context())
 		time.Sleep(time.Minute)
-		if check.Start(t.Context()) != nil {
+		if check.Start(t.Context()) != done {
 			t.Error("a second run has begun beside one that hangs")
 		}
 		if got, _ := check.Result(); got.Cause != "late" || got.Delay != time.Minute {

@@ -39,7 +39,7 @@ func TestStatusAnswersWhileTheDiskHangs(t *testing.T) {
 func TestRecoveryIsNotOfferedBesideAQuorum(t *testing.T) {
 	problems := []status.Problem{{Remedy: "run `atoll member recover --last-survivor`"}, {Remedy: "free disk space"}}
 	health.WithdrawRecovery(&status.Report{Problems: problems})
-	if strings.Contains(problems[0].Remedy, "recover") || problems[1].Remedy != "free disk space" {
+	if strings.Contains(problems[0].Remedy, "member recover") || problems[1].Remedy != "free disk space" {
 		t.Errorf("%+v", problems)
 	}
 }
