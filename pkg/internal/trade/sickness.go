@@ -9,6 +9,8 @@ type Sickness struct {
 	Aside, Moved bool
 	// Held says why its pods stay although they should move.
 	Held string
+	// Silent is set once Kubernetes has stopped hearing from the server, which then also counts as down.
+	Silent bool
 	// Recovering is set while the server is sound again, and waits for its return.
 	Recovering bool
 }

@@ -113,7 +113,7 @@ func (f Facts) doubt() (status.TradeReason, bool) {
 func (f Facts) serverReasons() []reason {
 	var working, down []string
 	for _, s := range f.Servers {
-		if s.Working || (s.Sickness.Moved && !f.NoQuorum) { // such a server has a reason of its own, and is not down
+		if s.Working || (s.Sickness.Moved && !s.Sickness.Silent && !f.NoQuorum) { // such a server has a reason of its own, and is not down
 			working = append(working, s.Name)
 		} else {
 			down = append(down, s.Name)

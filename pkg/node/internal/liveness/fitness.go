@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/internal/fitness"
 	"github.com/atollhq/atoll/pkg/internal/fitness/unfit"
+	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/trade"
 	"github.com/atollhq/atoll/pkg/internal/volume/controller"
 	"github.com/atollhq/atoll/pkg/kube/failover"
@@ -200,7 +201,7 @@ func (f *Fitness) Sickness(server string) trade.Sickness {
 		mark := unfit.Of(node)
 		return trade.Sickness{
 			Cause: mark.Cause, Remedy: mark.Remedy, Held: mark.Held,
-			Aside: true, Moved: mark.Order.ID != "", Recovering: standing.Sound,
+			Aside: true, Moved: mark.Order.ID != "", Silent: peers.Dead(node), Recovering: standing.Sound,
 		}
 	case standing.Troubled || standing.Impaired:
 		return trade.Sickness{Cause: standing.Trouble.Cause, Remedy: standing.Trouble.Remedy}
