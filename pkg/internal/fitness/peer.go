@@ -155,13 +155,13 @@ func (p *peer) cause(now time.Time, recent Tally) Trouble {
 		return symptom("its network link loses packets", "replace its cable, and try another port of the switch")
 	case recent.Hindered > recent.missed():
 		return p.trouble
-	case answering && now.Sub(p.startingAt) > recentWindow:
+	case answering && recent.Absent+recent.Excused == 0 && now.Sub(p.startingAt) > recentWindow:
 		return symptom("it answers too slowly", "check its CPU load, temperature and memory, and then its link")
 	case !p.hungSince.IsZero():
 		return symptom("its processes hang", "switch the machine off and on; if this recurs, check its disk and memory")
 	}
 	return symptom("atoll does not answer there, or only at times",
-		"read atoll's log on that machine, and check its cable; restart atoll or the machine")
+		"read atoll's log on that machine, and check its cable and its load; restart atoll or the machine")
 }
 
 func symptom(cause, remedy string) Trouble {
