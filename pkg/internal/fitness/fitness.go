@@ -48,7 +48,7 @@ type Report struct {
 	Starting bool `json:"starting,omitempty"`
 	Stopping bool `json:"stopping,omitempty"`
 	Quorum   bool `json:"quorum,omitempty"` // the server knows a leader
-	// Suspicion explains late answers, and is no trouble without them.
+	// Suspicion explains late answers, and counts against the server only together with them.
 	Suspicion Trouble           `json:"suspicion,omitzero"`
 	Records   map[string]Record `json:"records,omitempty"` // of the other servers
 	// Orders are passed on, because the server that must obey one may be unable to read the API.

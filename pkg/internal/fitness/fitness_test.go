@@ -86,7 +86,7 @@ func TestFetch(t *testing.T) {
 func TestServersOfAnOlderReleaseAreNotCompared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		monitor := fitness.NewMonitor(fitness.Config{
-			Self: "a", Quorum: func() bool { return true },
+			Self: "a", Quorum: func() bool { return true }, Suspicion: func() fitness.Trouble { return fitness.Trouble{} },
 			Servers: func() []fitness.Server { return []fitness.Server{{Name: "a"}, {Name: "b"}, {Name: "old"}} },
 			Ask: func(_ context.Context, server string) (fitness.Answer, error) {
 				if server == "old" {
@@ -100,6 +100,31 @@ func TestServersOfAnOlderReleaseAreNotCompared(t *testing.T) {
 		err := monitor.Run(ctx, func() {})
 		if s := monitor.Standings()["old"]; err != nil || !s.Exempt || s.Unfit {
 			t.Errorf("%+v, %v", s, err)
+		}
+	})
+}
+
+func TestASuspicionIsNamedAndMovesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rival := fitness.Trouble{Cause: "a device uses its address"}
+		monitor := fitness.NewMonitor(fitness.Config{
+			Self: "a", Quorum: func() bool { return true }, Suspicion: func() fitness.Trouble { return fitness.Trouble{} },
+			Servers: func() []fitness.Server { return []fitness.Server{{Name: "a"}, {Name: "b"}, {Name: "c"}} },
+			Ask: func(_ context.Context, server string) (fitness.Answer, error) {
+				report := fitness.Report{Records: map[string]fitness.Record{"a": {}}}
+				if server == "c" {
+					report.Suspicion = rival
+				}
+				return fitness.Answer{Report: report}, nil
+			},
+			AskReplicator: func(context.Context, string, fitness.Order) (fitness.Statement, error) { return fitness.Statement{}, nil },
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := monitor.Run(ctx, func() {})
+		all := monitor.Standings()
+		if s := all["c"]; err != nil || !s.Troubled || s.Trouble != rival || s.Unfit || all["b"].Troubled {
+			t.Errorf("%+v, %v", all, err)
 		}
 	})
 }

@@ -42,7 +42,8 @@ type Standing struct {
 	Impaired bool
 	// Sound means that the server does about as well as its peers at this moment.
 	Sound bool
-	// Troubled means that the server's own checks have failed for a while, whatever its peers' do.
+	// Troubled means that the server's own checks have failed for a while, whatever its peers' do, or that it has a
+	// Suspicion.
 	Troubled bool
 	Trouble  Trouble
 	// Figures says, for the log, how a server that is not sound compares in the recent window.

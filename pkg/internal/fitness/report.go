@@ -101,9 +101,26 @@ func (m *Monitor) Standings() map[string]Standing {
 		if p != nil && !p.hungSince.IsZero() {
 			s.Hung = now.Sub(p.hungSince)
 		}
+		// A suspicion moves nothing while the answers are prompt, but somebody must still remove its cause.
+		suspicion := m.suspicionOf(server.Name, now)
+		if !exempt && !s.Trouble.Exists() && suspicion.Exists() {
+			s.Troubled, s.Trouble = true, suspicion
+		}
 		standings[server.Name] = s
 	}
 	return standings
+}
+
+// suspicionOf is called with mu held.
+func (m *Monitor) suspicionOf(server string, now time.Time) Trouble {
+	p := m.peers[server]
+	switch {
+	case server == m.cfg.Self:
+		return m.cfg.Suspicion()
+	case p != nil && now.Sub(p.reportedAt) < freshFor:
+		return p.report.Suspicion
+	}
+	return Trouble{}
 }
 
 // OthersHaveQuorum reports whether another server has lately said that it knows a leader.
