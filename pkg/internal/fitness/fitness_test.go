@@ -117,7 +117,9 @@ func TestASuspicionIsNamedAndMovesNothing(t *testing.T) {
 				}
 				return fitness.Answer{Report: report}, nil
 			},
-			AskReplicator: func(context.Context, string, fitness.Order) (fitness.Statement, error) { return fitness.Statement{}, nil },
+			AskReplicator: func(context.Context, string, fitness.Order) (fitness.Statement, error) {
+				return fitness.Statement{}, nil
+			},
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
