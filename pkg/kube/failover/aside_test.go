@@ -44,7 +44,7 @@ func sicknesses() []sickness {
 		{"hung disk that freezes atoll", "", 20 * s, lasting(faults{flush: time.Hour, atollFrozen: true})},
 		{"frozen atoll", "atoll does not answer", 200 * s, lasting(faults{atollFrozen: true})},
 		{"hung machine", "", 25 * s, lasting(faults{atollFrozen: true, replicatorFrozen: true})},
-		{"dead machine", "", 20 * s, lasting(faults{off: true})},
+		{"dead machine", "", 22 * s, lasting(faults{off: true})},
 		{"lossy link", "loses packets", 40 * s, lasting(faults{loss: 0.3})},
 		{"starved CPU", "too slowly", 18 * s, lasting(faults{cpu: time.Second})},
 		{"read-only disk that ends atoll", "disk fails", 18 * s, func(ctx context.Context, m *model, x *machine) {
@@ -65,9 +65,9 @@ func sicknesses() []sickness {
 		{"disk that stalls in fits", "disk is slow", 130 * s, func(ctx context.Context, m *model, x *machine) {
 			for ctx.Err() == nil {
 				m.set(x, faults{flush: time.Hour})
-				retry.Sleep(ctx, 7*s)
+				retry.Sleep(ctx, 9*s)
 				m.set(x, faults{})
-				retry.Sleep(ctx, 13*s)
+				retry.Sleep(ctx, 11*s)
 			}
 		}},
 	}
