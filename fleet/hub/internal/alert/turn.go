@@ -59,7 +59,7 @@ func explains(st *api.SiteStatus, f *Finding) bool {
 	case alertapi.CannotTrade, alertapi.TradeAtRisk:
 		return (downtime || !f.Critical) && slices.Contains([]status.TradeCause{
 			status.NoQuorum, status.ServersMissing, status.VolumeDegraded, status.VolumeUnavailable, status.AppStopped,
-			status.CheckFailed, status.CheckUnsteady, status.NotAssessed,
+			status.CheckFailed, status.CheckUnsteady, status.NotAssessed, status.ServerUnfit,
 		}, status.TradeCause(f.Cause))
 	case alertapi.VolumeDegraded, alertapi.DeviceFailing:
 		return downtime || !f.Critical
