@@ -43,9 +43,9 @@ func forTeam(ctx context.Context, scope Scope, q authorizer.Attributes) bool {
 	case q.GetAPIGroup() != api.GroupName:
 		return false
 	case resource == "sources" && sub == "git", resource == "images" && sub == "":
-		return read && role >= Viewer || role >= Operator && (verb == "update" || verb == "create")
+		return (read && role >= Viewer) || (role >= Operator && (verb == "update" || verb == "create"))
 	case read:
-		return OfTeams(resource) && (sub == "" || sub == "status") && (limited || resource == "sources" && role >= Viewer)
+		return OfTeams(resource) && (sub == "" || sub == "status") && (limited || (resource == "sources" && role >= Viewer))
 	}
 	// Admission knows the rollout's team, and what the change does.
 	return resource == "rollouts" && sub == "" && (verb == "update" || verb == "patch") && scope.OperatesTeam() && (limited || !scope.teamOnly)

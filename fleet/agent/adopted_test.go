@@ -39,7 +39,7 @@ func TestStoreInSecrets(t *testing.T) {
 		t.Helper()
 		ok, err := store.Put(ctx, key, value, revision)
 		got, now, readErr := store.Get(ctx, key)
-		if err = errors.Join(err, readErr); err != nil || ok != want || ok && (got == nil || !bytes.Equal(got, value)) {
+		if err = errors.Join(err, readErr); err != nil || ok != want || (ok && (got == nil || !bytes.Equal(got, value))) {
 			t.Fatalf("put %s at revision %d: %v, %v; read %d bytes", key, revision, ok, err, len(got))
 		}
 		return now

@@ -61,7 +61,7 @@ func (a *Agent) followMoves(ctx context.Context, t *talk) {
 			seen, next = revision, time.Time{}
 			backoff.Reset()
 		}
-		if revision == 0 && t.client.Status().Refused == nil || time.Now().Before(next) {
+		if (revision == 0 && t.client.Status().Refused == nil) || time.Now().Before(next) {
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, moveTimeout)

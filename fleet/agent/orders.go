@@ -215,7 +215,7 @@ func (o *orders) exchange(ctx context.Context, t *talk, welcome *wire.Welcome) e
 		report.Ticket = ticket
 	}
 	// Orders that are lifted show in no Welcome, so a site that has some asks after every hello, until that succeeds.
-	o.mustAsk = o.mustAsk || welcome != nil && (welcome.Orders || len(o.current().Orders) > 0)
+	o.mustAsk = o.mustAsk || (welcome != nil && (welcome.Orders || len(o.current().Orders) > 0))
 	if settings := o.settings.current(); !reflect.DeepEqual(settings, o.sentSettings) || time.Since(o.settingsAt) > ticketRefresh {
 		report.Settings = settings
 	}

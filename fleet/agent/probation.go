@@ -42,7 +42,7 @@ func (t *talk) judgedTrade(work *worker.Worker) func(context.Context) wire.Trade
 	return func(ctx context.Context) wire.Trade {
 		o := probation.Observation{Trade: t.cfg.Trade(ctx), Times: t.cfg.probationTimes()}
 		o.Down = append(t.boxes.Down(), work.ScaledDown()...)
-		o.Disturbed = t.cfg.Operations != nil && t.cfg.Operations.Disturbed() != "" || t.orders.WhyStopped() != ""
+		o.Disturbed = (t.cfg.Operations != nil && t.cfg.Operations.Disturbed() != "") || t.orders.WhyStopped() != ""
 		undecided := t.judge.Observe(o)
 		if undecided {
 			t.activator.Wake()

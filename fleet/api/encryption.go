@@ -27,7 +27,7 @@ func (s *Site) PlainServers() (names []string) {
 func (s *Site) BlankNodeSettings() *SiteNodeSettings {
 	st, mode := &s.Status, ""
 	for i := range st.Nodes {
-		if n := &st.Nodes[i]; n.Role == "server" && (n.Encryption == "peers" || n.Encryption == "tpm" && mode == "") {
+		if n := &st.Nodes[i]; n.Role == "server" && (n.Encryption == "peers" || (n.Encryption == "tpm" && mode == "")) {
 			mode = n.Encryption
 		}
 	}

@@ -29,7 +29,7 @@ const refusalLasts = 25 * time.Minute
 // connected, because the connected caller may then be a stolen server.
 func (s *SiteStatus) Refused(now time.Time) *SiteRefusal {
 	r := s.Refusal
-	if r == nil || now.Sub(r.LastSeen.Time) > refusalLasts || !r.Newer && s.Phase != PhaseAway {
+	if r == nil || now.Sub(r.LastSeen.Time) > refusalLasts || (!r.Newer && s.Phase != PhaseAway) {
 		return nil
 	}
 	return r

@@ -83,7 +83,7 @@ func (r *SiteRecovery) AppsStopped() bool { return r != nil && r.Stopped }
 // HasOrders is Welcome.Orders for a site that has accepted a generation. A site that had volumes and comes back with
 // nothing is asked too, so that it does not start its apps on empty ones. So is one whose backup the hub lacks.
 func (s *SiteStatus) HasOrders(accepted int64) bool {
-	return s.Recovery != nil || accepted == 0 && s.Storage != nil || !s.Storage.MissingBackup().IsZero()
+	return s.Recovery != nil || (accepted == 0 && s.Storage != nil) || !s.Storage.MissingBackup().IsZero()
 }
 
 // TakeStorage updates Storage from a report.

@@ -43,7 +43,7 @@ func (s *SiteStatus) ConfirmBackups(stored time.Time) {
 	}
 	s.Storage.noteMissing()
 	onlyWarns := s.Apps.Warned > 0 && s.Apps.Ready == s.Apps.Total
-	if s.Message == "" || s.Message == missingProblem || onlyWarns && s.Storage.Problem != "" {
+	if s.Message == "" || s.Message == missingProblem || (onlyWarns && s.Storage.Problem != "") {
 		s.Message = s.Storage.Problem
 	}
 }

@@ -84,7 +84,7 @@ func (s *SiteStatus) TakeTrade(t wire.Trade, server string, now time.Time) {
 		}
 	}
 	// A server that is starting has not read the Secrets yet, and must not resolve their alerts.
-	if server == "" && t.Cause != wire.CauseNotAssessed || len(expiring) >= len(s.Certificates) {
+	if (server == "" && t.Cause != wire.CauseNotAssessed) || len(expiring) >= len(s.Certificates) {
 		s.Certificates = expiring
 	}
 	s.Trade = next
@@ -127,7 +127,7 @@ func (s *SiteStatus) OutdateTrade(now time.Time) {
 // Verdict returns Trade as it stands at a time, or nil if the site has never sent one. Callers must not change it.
 func (s *SiteStatus) Verdict(now time.Time) *SiteTrade {
 	t := s.Trade
-	if t == nil || t.Server == "" || t.HeardAt != nil && now.Sub(t.HeardAt.Time) <= ServerVerdictLasts {
+	if t == nil || t.Server == "" || (t.HeardAt != nil && now.Sub(t.HeardAt.Time) <= ServerVerdictLasts) {
 		return t
 	}
 	old := *t

@@ -85,7 +85,7 @@ func (s *segments) blackHole() error {
 
 func isTimeout(err error) bool {
 	failure, ok := errors.AsType[net.Error](err)
-	return ok && failure.Timeout() || errors.Is(err, context.DeadlineExceeded)
+	return (ok && failure.Timeout()) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // watchStall returns a context for a request, and a test for a timeout after the TCP connection had opened.

@@ -101,7 +101,7 @@ func TestRepliesThatDoNotFitALine(t *testing.T) {
 		"indented": {func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "{\n}\n") }, 200},
 	} {
 		h.handle(c.handler)
-		if status, reply, err := postReport(t.Context(), s, "{}"); err != nil || status != c.status || status == 200 && reply != "{ }" {
+		if status, reply, err := postReport(t.Context(), s, "{}"); err != nil || status != c.status || (status == 200 && reply != "{ }") {
 			t.Errorf("%s: status %d, reply %q: %v", name, status, reply, err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 // isSmall reports whether a request is in memory and fits into one frame.
 func isSmall(r *http.Request) bool {
-	return r.Body == nil || r.Body == http.NoBody || r.GetBody != nil && r.ContentLength < frameBytes
+	return r.Body == nil || r.Body == http.NoBody || (r.GetBody != nil && r.ContentLength < frameBytes)
 }
 
 // roundTripSmall sends a small request on a new stream, in the caller's goroutine. http.Transport would start three

@@ -54,7 +54,7 @@ var classes = []class{
 
 func classOf(path string) class {
 	for _, c := range classes {
-		if path == c.path || strings.HasSuffix(c.path, "/") && strings.HasPrefix(path, c.path) {
+		if path == c.path || (strings.HasSuffix(c.path, "/") && strings.HasPrefix(path, c.path)) {
 			return c
 		}
 	}

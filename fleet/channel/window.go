@@ -95,7 +95,7 @@ func (w *window) sample(n int, now time.Time) {
 	w.sampleBytes += n
 	elapsed := now.Sub(w.sampleStart)
 	slowed := w.sizeBytes > windowBytes && elapsed > slowRoundTrips*w.roundTrip
-	if elapsed <= 0 || w.sampleBytes < 2*w.sizeBytes && !slowed {
+	if elapsed <= 0 || (w.sampleBytes < 2*w.sizeBytes && !slowed) {
 		return
 	}
 	perRoundTrip := float64(w.sampleBytes) * w.roundTrip.Seconds() / elapsed.Seconds()

@@ -243,7 +243,7 @@ func (a *adoption) settings(image hubapi.AgentImage) (agentpod.Settings, error) 
 		s.Image = strings.TrimSpace(a.c.String("image"))
 	}
 	if proxy, set := os.LookupEnv(envHubProxy); set { // not a flag, because it may hold a password
-		if u, err := url.Parse(proxy); proxy != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+		if u, err := url.Parse(proxy); proxy != "" && (err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https")) {
 			return s, argument.Wrong(remedy.Wrap(errors.New(envHubProxy+" is not the URL of a proxy"), "write it like http://user:password@proxy.example:3128"))
 		}
 		s.Proxy = proxy

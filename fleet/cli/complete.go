@@ -21,7 +21,7 @@ func completeSites(command *cli.Command) {
 	}
 	takesSite := strings.HasPrefix(strings.TrimPrefix(command.ArgsUsage, "["), "SITE")
 	command.BashComplete = func(c *cli.Context) {
-		if wanted := c.Args().First(); wanted == "site" || wanted == "" && takesSite {
+		if wanted := c.Args().First(); wanted == "site" || (wanted == "" && takesSite) {
 			_ = withHub(printSiteNames)(c) // completion has nowhere to show an error
 		}
 	}

@@ -84,7 +84,7 @@ func (d *differ) sides(ctx context.Context) (before, after []render.View, err er
 		return nil, nil, argument.Wrong(err)
 	}
 	switch {
-	case len(args) > 2 || len(args) == 2 && !(releasePattern.MatchString(args[0]) && releasePattern.MatchString(args[1])):
+	case len(args) > 2 || (len(args) == 2 && !(releasePattern.MatchString(args[0]) && releasePattern.MatchString(args[1]))):
 		return nil, nil, argument.Wrong(remedy.Wrap(errors.New("that cannot be compared"), "name one folder, or one release, or two releases, after the flags"))
 	case len(args) == 2:
 		if before, _, err = d.release(ctx, args[0]); err == nil {

@@ -91,7 +91,7 @@ func userRevoke(s Streams) *cli.Command {
 				return err
 			}
 			rows = slices.DeleteFunc(rows, func(g grantRow) bool {
-				return !slices.Contains(g.Subjects, subject) || c.IsSet("team") && (g.Team == "" || g.Team != c.String("team"))
+				return !slices.Contains(g.Subjects, subject) || (c.IsSet("team") && (g.Team == "" || g.Team != c.String("team")))
 			})
 			if len(rows) == 0 {
 				return remedy.Wrap(fmt.Errorf("%s %q has no such grant", strings.ToLower(subject.Kind), subject.Name),

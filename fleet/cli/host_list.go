@@ -38,7 +38,7 @@ func hostSiteFlags(more ...cli.Flag) []cli.Flag {
 }
 
 func selectHostSites(c *cli.Context) (*hubclient.Client, []api.Site, error) {
-	if c.Args().Present() || c.IsSet("site") && c.IsSet("sites") {
+	if c.Args().Present() || (c.IsSet("site") && c.IsSet("sites")) {
 		return nil, nil, argument.Wrong(remedy.Wrap(errors.New("it is unclear which sites are meant"), "give either --site NAME or --sites SELECTOR, and no argument"))
 	}
 	h, err := connectHub(c)

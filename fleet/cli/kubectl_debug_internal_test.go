@@ -17,7 +17,7 @@ func TestParseDebugArgs(t *testing.T) {
 		"logs debug":                                   nil,
 	} {
 		got, isDebug := parseDebugArgs(strings.Fields(line))
-		if isDebug != (want != nil) || isDebug && got != *want {
+		if isDebug != (want != nil) || (isDebug && got != *want) {
 			t.Errorf("%s: %+v, %v; want %+v", line, got, isDebug, want)
 		}
 	}

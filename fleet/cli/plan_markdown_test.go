@@ -26,7 +26,7 @@ func TestPlanAsMarkdown(t *testing.T) {
 	} {
 		var out, errs bytes.Buffer
 		code := cli.Main(t.Context(), cli.Streams{Out: &out, Err: &errs}, append([]string{"atoll", "fleet", "plan", "-o", "markdown"}, row.args...))
-		if code != row.code || !strings.Contains(out.String(), row.want) || row.want == "" && out.Len() > 0 {
+		if code != row.code || !strings.Contains(out.String(), row.want) || (row.want == "" && out.Len() > 0) {
 			t.Errorf("%v: exit %d\n%s%s", row.args, code, &out, &errs)
 		}
 	}

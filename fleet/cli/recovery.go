@@ -187,7 +187,7 @@ func beginRecovery(c *cli.Context, s Streams, h *hubclient.Client, planned hubap
 		return planned, err
 	}
 	made := addedSite{MadeToken: hubapi.MadeToken{URL: address}}
-	if planned.Phase == hubapi.WaitingForNodes && planned.ID == "" || c.Bool("new-token") {
+	if (planned.Phase == hubapi.WaitingForNodes && planned.ID == "") || c.Bool("new-token") {
 		token := hubapi.NewToken{Site: planned.Site}
 		if c.Int("servers") == 0 {
 			return planned, argument.Wrong(errors.New("--servers must be 1, 3 or 5"))

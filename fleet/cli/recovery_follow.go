@@ -115,7 +115,7 @@ func (f *follower) follow(ctx context.Context, r hubapi.Recovery, timeout time.D
 			fmt.Fprintf(f.log, "%s  %s\n", time.Now().Format(time.TimeOnly), line)
 		}
 		retry.Sleep(ctx, followEvery)
-		if ctx.Err() != nil || timeout > 0 && time.Since(began) > timeout {
+		if ctx.Err() != nil || (timeout > 0 && time.Since(began) > timeout) {
 			return r, remedy.Wrap(fmt.Errorf("the %s of %s is not done yet: %s", r.Kind, r.Site, shown), "it goes on; run the same command again to follow it")
 		}
 		next, err := f.hub.Recovery(ctx, r.Site)

@@ -45,7 +45,7 @@ func TestRender(t *testing.T) {
 		if code != row.code || !strings.Contains(out, row.out) || !strings.Contains(errs, row.errs) {
 			t.Errorf("%s: exit code %d\n%s%s", row.line, code, out, errs)
 		}
-		if strings.Contains(out, "tulip") || code != 0 && out != "" || strings.Contains(out, "uninstall") != strings.Contains(row.line, "--hooks") {
+		if strings.Contains(out, "tulip") || (code != 0 && out != "") || strings.Contains(out, "uninstall") != strings.Contains(row.line, "--hooks") {
 			t.Errorf("%s prints too much:\n%s", row.line, out)
 		}
 	}

@@ -132,7 +132,7 @@ func (s *commitSearch) judge(st hubapi.Status) (done bool, err error) {
 		if s.release.Spec.Number <= newest-searchedReleases {
 			return false, errOldCommit(s.commit)
 		}
-		return s.release.Spec.Number < newest || s.release.Name == st.Newest && !st.Drafting, nil
+		return s.release.Spec.Number < newest || (s.release.Name == st.Newest && !st.Drafting), nil
 	}
 	missing := fmt.Sprintf("commit %s is in none of the last %d releases", prose.ShortCommit(s.commit), searchedReleases)
 	text := missing + ": waiting for the hub to get it\n"
@@ -173,7 +173,7 @@ func releaseOfCommit(releases []api.Release, commit string) (found *api.Release,
 		for _, hash := range hashes {
 			matches[hash] = true
 			// A region's release can bring the commits of several owners, and ShortCommit names one of them.
-			if own || strings.HasPrefix(hash, spec.ShortCommit) || i > 0 && !had {
+			if own || strings.HasPrefix(hash, spec.ShortCommit) || (i > 0 && !had) {
 				found = &releases[i]
 			}
 		}

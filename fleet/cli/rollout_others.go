@@ -18,12 +18,12 @@ func withOtherRollouts(said, verb string, r *api.Rollout, all []api.Rollout) str
 	}
 	if hasNoApps(r) {
 		said = "this rollout has changed no site"
-	} else if verb != "undo" && verb != "hold" || r.Name != r.Spec.Release {
+	} else if (verb != "undo" && verb != "hold") || r.Name != r.Spec.Release {
 		return said
 	}
 	var others string
 	for _, o := range all {
-		stopped := o.Spec.Undo != "" || verb == "hold" && o.Spec.Hold
+		stopped := o.Spec.Undo != "" || (verb == "hold" && o.Spec.Hold)
 		if o.Spec.Release == r.Spec.Release && o.Name != r.Name && o.Status.Totals.Sites > 0 && !stopped {
 			others += fmt.Sprintf("\nWarning: this %s does not cover %s; for that, run `atoll fleet rollout %s %s`",
 				verb, strings.Join(o.Spec.Apps, ", "), verb, o.Name)

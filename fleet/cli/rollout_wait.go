@@ -134,7 +134,7 @@ func hasPassed(r *api.Rollout, wave string) bool {
 	switch {
 	case r.Spec.Hold || r.Spec.Undo != "": // the status lags behind
 		return false
-	case i >= 0 && (st.Wave > i || st.Wave == i && st.State == api.RolloutAwaitingApproval):
+	case i >= 0 && (st.Wave > i || (st.Wave == i && st.State == api.RolloutAwaitingApproval)):
 		return true
 	}
 	return st.State == api.RolloutDone && unsettled(st.Totals) == 0

@@ -52,7 +52,7 @@ var spareSettingFlags = []string{"vip", "hub-allow", "host-updates", "disk-encry
 func approveCodes(c *cli.Context, s Streams) error {
 	name := c.String("site")
 	code, notOne := oneArgument(c, "code")
-	if c.NArg() == 0 || notOne != nil && c.IsSet("node") {
+	if c.NArg() == 0 || (notOne != nil && c.IsSet("node")) {
 		return notOne
 	}
 	if name == "" {
@@ -105,7 +105,7 @@ func waitingSpares(c *cli.Context, h *hubclient.Client) (machines []enrol.Waitin
 
 func approveSpares(c *cli.Context, s Streams, h *hubclient.Client, machines []enrol.Waiting) error {
 	name := c.String("site")
-	if !wire.ValidName(name) || c.IsSet("node") && !wire.ValidName(c.String("node")) {
+	if !wire.ValidName(name) || (c.IsSet("node") && !wire.ValidName(c.String("node"))) {
 		return argument.Wrong(remedy.Wrap(errors.New("--site or --node is not a valid name"), "use lower-case letters, digits and dashes"))
 	}
 	found, err := h.SitesNamed(c.Context, []string{name})
@@ -230,7 +230,7 @@ func spareSettings(c *cli.Context, old *api.SiteNodeSettings) (map[string]string
 		return flags, nil
 	}
 	// The parser's error is dropped, because it could quote a secret key.
-	if _, err := age.ParseRecipients(strings.NewReader(strings.Join(recipients, "\n"))); err != nil || mode != "tpm" && mode != "peers" {
+	if _, err := age.ParseRecipients(strings.NewReader(strings.Join(recipients, "\n"))); err != nil || (mode != "tpm" && mode != "peers") {
 		return nil, argument.Wrong(remedy.Wrap(errors.New("encryption needs a mode, tpm or peers, and a public age key"),
 			"write it like --disk-encryption tpm --disk-recipient age1..."))
 	}

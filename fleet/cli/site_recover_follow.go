@@ -44,7 +44,7 @@ func (r *quorumRecovery) inspect(ctx context.Context) (survivor.Report, error) {
 	request.DryRun = true
 	for deadline := time.Now().Add(reachWithin); ; {
 		report, err := r.hub.RecoveryStep(ctx, r.site, request, func(survivor.Report) {})
-		if err == nil && !report.Restarting || err != nil && !unreachable(err) {
+		if (err == nil && !report.Restarting) || (err != nil && !unreachable(err)) {
 			return report, err
 		}
 		if err == nil {
@@ -95,7 +95,7 @@ func (r *quorumRecovery) begin(ctx context.Context, before survivor.Report) (sur
 			return report, err
 		case report.Refused != nil:
 			return report, fmt.Errorf("%s has refused: %w", wire.OneLine(report.Node), report.Refused.Err())
-		case report.Quorum && (report.Recovery == nil || before.Recovery != nil && report.Recovery.At.Equal(before.Recovery.At)):
+		case report.Quorum && (report.Recovery == nil || (before.Recovery != nil && report.Recovery.At.Equal(before.Recovery.At))):
 			return report, r.nothingToRecover(report)
 		case report.Quorum:
 			return report, nil

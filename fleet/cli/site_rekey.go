@@ -124,7 +124,7 @@ func awaitRekey(ctx context.Context, h rekeyHub, site string, st siterekey.Statu
 		needsUser := (st.Phase == siterekey.Refused || st.Phase == siterekey.NeedsCode) && time.Since(phaseSince) > rekeyPatience
 		if done {
 			return st, nil
-		} else if needsUser || timeout > 0 && time.Since(began) > timeout || !retry.Sleep(ctx, time.Second) {
+		} else if needsUser || (timeout > 0 && time.Since(began) > timeout) || !retry.Sleep(ctx, time.Second) {
 			return st, remedy.Wrap(fmt.Errorf("stopped following the rekey of %s: %s", site, shown),
 				"%s", cmp.Or(st.Remedy, "the site keeps trying; run the command again to follow it, or with another --without to change the order"))
 		}

@@ -69,7 +69,7 @@ func fleetSSH(s Streams) *cli.Command {
 			if c.Bool("no-stdin") {
 				s.In = strings.NewReader("")
 			}
-			if c.Bool("tty") || r.Command == "" && term.IsTerminal(s.In) {
+			if c.Bool("tty") || (r.Command == "" && term.IsTerminal(s.In)) {
 				r.Terminal = &session.Terminal{Type: os.Getenv("TERM"), Size: terminalSize(s)}
 			}
 			site, r, err := sessionRequest(c, r)

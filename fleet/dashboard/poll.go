@@ -26,7 +26,7 @@ func (d *Dashboard) poll(w http.ResponseWriter, r viewing) {
 	epoch, number, _ := strings.Cut(out.Position, ".")
 	seq, err := strconv.ParseInt(number, 10, 64)
 	first := query.Get("poll") == ""
-	if err != nil || !first && query.Get("poll") != out.Scope {
+	if err != nil || (!first && query.Get("poll") != out.Scope) {
 		epoch = "" // the position is not valid, or the user's grants have changed: the browser fetches everything
 	}
 	if now, _ := fleet.position(); first || now != seq || epoch != fleet.epoch {

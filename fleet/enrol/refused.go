@@ -36,7 +36,7 @@ func (s *Service) refusalOf(ctx context.Context, cert *x509.Certificate) (Refusa
 		return Refusal{}, false
 	}
 	known, err := s.cfg.Store.Site(ctx, name)
-	if err != nil && !errors.Is(err, ErrNotFound) || known.Key == KeyHashOf(cert) {
+	if (err != nil && !errors.Is(err, ErrNotFound)) || known.Key == KeyHashOf(cert) {
 		return Refusal{}, false
 	}
 	issued := cert.NotBefore.Add(backdated)

@@ -164,7 +164,7 @@ func (r *Rekeyer) due(c siterekey.CheckIn, successor *Identity, busy bool) bool 
 func satisfies(status rekey.Status, order rekey.Request, members map[uint64]string) bool {
 	servers := slices.Collect(maps.Values(members))
 	return status.ID == order.ID || !slices.ContainsFunc(status.Members, func(m rekey.Member) bool {
-		return slices.Contains(order.Without, m.Name) || !m.Agent && !slices.Contains(servers, m.Name)
+		return slices.Contains(order.Without, m.Name) || (!m.Agent && !slices.Contains(servers, m.Name))
 	})
 }
 

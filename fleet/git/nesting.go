@@ -28,7 +28,7 @@ func checkNesting(refs map[string]plumbing.Hash, updates []Update) error {
 	for ref := range after {
 		for end := strings.LastIndexByte(ref, '/'); end > 0; end = strings.LastIndexByte(ref[:end], '/') {
 			parent := ref[:end]
-			if _, exists := after[parent]; !exists || !created[ref] && !created[parent] {
+			if _, exists := after[parent]; !exists || (!created[ref] && !created[parent]) {
 				continue
 			}
 			refused, other := ref, parent

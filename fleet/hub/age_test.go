@@ -98,7 +98,7 @@ func TestOldReleases(t *testing.T) {
 		}
 		for query, want := range map[string]int{"limit=3": 200, "limit=0": 400, "limit=10001": 400, "limit=3&before=x": 400} {
 			status, body := call(t, shared.http, "", http.MethodGet, "/v1/release-page?"+query, nil)
-			if status != want || status == http.StatusOK && !strings.Contains(body, "continue") {
+			if status != want || (status == http.StatusOK && !strings.Contains(body, "continue")) {
 				t.Errorf("%s: %d %s", query, status, body)
 			}
 		}
@@ -150,7 +150,7 @@ func TestOldReleases(t *testing.T) {
 			names[changed]: true, // an undo of steady returns to it
 		} {
 			_, err := releases.Get(ctx, name, metav1.GetOptions{})
-			if found := rows(name); want != (err == nil) || want != (len(found) == 5) || !want && found != nil {
+			if found := rows(name); want != (err == nil) || want != (len(found) == 5) || (!want && found != nil) {
 				t.Errorf("%s: want it kept: %t; it has the rows %v: %v", name, want, found, err)
 			}
 		}

@@ -52,7 +52,7 @@ func TestHostUpdateMovesInWavesAndHalts(t *testing.T) {
 					ordered = append(ordered, s)
 				}
 			}
-			if len(ordered) != orders || state != "" && u.Status.Rollout.State != state {
+			if len(ordered) != orders || (state != "" && u.Status.Rollout.State != state) {
 				return fmt.Sprintf("%d orders, %+v", len(ordered), u.Status)
 			}
 			return ""

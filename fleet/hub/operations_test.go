@@ -27,7 +27,7 @@ func TestAHaltedHostUpdateKeepsToGrants(t *testing.T) {
 	expect := func(p *person, method, path string, in any, wantCode int, want string) {
 		t.Helper()
 		code, body, _ := p.ask(method, path, in, p.own()...)
-		if code != wantCode || !strings.Contains(body, want) || p != editor && strings.Contains(body, "fjord") {
+		if code != wantCode || !strings.Contains(body, want) || (p != editor && strings.Contains(body, "fjord")) {
 			t.Errorf("%s %s for %s: %d %s", method, path, p.token.User, code, body)
 		}
 	}

@@ -44,7 +44,7 @@ func TestRowsDeclareTheScopeThatIsTested(t *testing.T) {
 		"POST " + podsAPI, "GET /v1/rollouts/{name}/failures", "GET /v1/rollouts/failures", "GET /v1/site-images", "/ui/",
 	}
 	for _, row := range allRows() {
-		if !row.Caller.User || row.Scope == route.Filtered && slices.Contains(filteredElsewhere, row.Pattern) {
+		if !row.Caller.User || (row.Scope == route.Filtered && slices.Contains(filteredElsewhere, row.Pattern)) {
 			continue
 		}
 		isOfRow := func(line string) bool { return strings.HasPrefix(line+" > ", row.Pattern+" > ") }
@@ -92,8 +92,8 @@ func TestRoutesThatAParentRelays(t *testing.T) {
 		if got := table.RelayedSite(r.Method, r.URL.Path, r.URL.Query()) == "x"; got != want {
 			t.Errorf("%s is relayed: got %v, want %v", row.Pattern, got, want)
 		}
-		want = want || row.Pattern != "GET /v1/sites/{site}/move" &&
-			hasAnyPrefix(row.Path(), "/sites/", "/v1/sites/", "/v1/site-backups/", "/v1/streams/services/")
+		want = want || (row.Pattern != "GET /v1/sites/{site}/move" &&
+			hasAnyPrefix(row.Path(), "/sites/", "/v1/sites/", "/v1/site-backups/", "/v1/streams/services/"))
 		site, rule := table.SiteOf(r)
 		if got := site == "x" && rule != route.AtParent; got != want {
 			t.Errorf("%s is kept from the parent's handler: got %v, want %v", row.Pattern, got, want)

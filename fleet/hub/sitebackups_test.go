@@ -54,7 +54,7 @@ func TestASiteStoresBackupsOverItsConnection(t *testing.T) {
 		{"admin", "", http.StatusOK, http.StatusNoContent},
 	} {
 		token := userToken(t, "backups-"+row.role+row.region, row.role, row.region).Token
-		if status, body := call(t, shared.nobody, token, http.MethodGet, path, nil); status != row.list || status == http.StatusOK && !strings.Contains(body, id) {
+		if status, body := call(t, shared.nobody, token, http.MethodGet, path, nil); status != row.list || (status == http.StatusOK && !strings.Contains(body, id)) {
 			t.Errorf("%+v lists: %d %s", row, status, body)
 		}
 		if status, body := call(t, shared.nobody, token, http.MethodDelete, path+"/"+id, nil); status != row.remove {

@@ -169,7 +169,7 @@ func TestATeamReadsItsOwnObjects(t *testing.T) {
 				if code != http.StatusForbidden {
 					t.Errorf("%s%s: %d %.300s", resource, form.query, code, body)
 				}
-			} else if code != http.StatusOK || !strings.Contains(body, "loyalty") && !strings.Contains(body, "points") {
+			} else if code != http.StatusOK || (!strings.Contains(body, "loyalty") && !strings.Contains(body, "points")) {
 				t.Errorf("%s%s: %d %.300s", resource, form.query, code, body)
 			}
 		}
@@ -237,7 +237,7 @@ func TestATeamSteersItsOwnRollouts(t *testing.T) {
 	patch := func(p *person, name, body, refusal string) {
 		t.Helper()
 		_, err := as(t, p.token.Token).Resource(rolloutsResource).Patch(t.Context(), name, types.MergePatchType, []byte(body), metav1.PatchOptions{})
-		if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+		if (err == nil) != (refusal == "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
 			t.Errorf("%s by %s on %s: %v, want %q", body, p.token.User, name, err, refusal)
 		}
 	}

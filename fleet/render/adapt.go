@@ -155,7 +155,7 @@ func (w *work) namespaceOf(v *variant) *wire.Namespace {
 		}
 	}
 	defined := slices.ContainsFunc(w.variants, func(other *variant) bool {
-		onSameSites := other == v || other.app != app && (len(other.app.Targets) == 0 || slices.Contains(app.DependsOn, other.app.Name))
+		onSameSites := other == v || (other.app != app && (len(other.app.Targets) == 0 || slices.Contains(app.DependsOn, other.app.Name)))
 		return onSameSites && slices.ContainsFunc(other.objects, func(o *object) bool {
 			return o.id() == id{Kind: "Namespace", Name: app.Namespace}
 		})

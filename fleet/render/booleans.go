@@ -13,7 +13,7 @@ import (
 // settleBooleans reads an unquoted yes, no, on or off as the field's type asks. kubectl and Helm take these words for
 // booleans, and atoll has always accepted them as text.
 func (w *work) settleBooleans(v *variant, o *object) {
-	if o.kind() == "CustomResourceDefinition" || o.node == nil && o.rendered == "" {
+	if o.kind() == "CustomResourceDefinition" || (o.node == nil && o.rendered == "") {
 		return
 	}
 	node := o.node

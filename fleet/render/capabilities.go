@@ -109,7 +109,7 @@ func (w *work) offerCustomAPIs(ctx context.Context) {
 			custom = w.grantedAPIs(v.app.Team)
 		}
 		custom = withGroupVersions(custom)
-		if len(helmchart.Mentioned(custom, v.helm.words)) > 0 || len(custom) > 0 && len(v.findings) > 0 {
+		if len(helmchart.Mentioned(custom, v.helm.words)) > 0 || (len(custom) > 0 && len(v.findings) > 0) {
 			v.helm.apis.custom = custom
 			w.build(ctx, v)
 		}

@@ -25,7 +25,7 @@ func certificateSecret(service *object) id {
 
 // usesCertificates reports whether a site below level wire.CapabilityCertificates would refuse or ignore an object.
 func usesCertificates(o *object) bool {
-	return wantsCertificate(o) || o.is(settings.Group, settings.Kind) && setsAnyPath(o.data, "spec.certificates")
+	return wantsCertificate(o) || (o.is(settings.Group, settings.Kind) && setsAnyPath(o.data, "spec.certificates"))
 }
 
 // certificateProblems checks the annotation by itself.

@@ -61,7 +61,7 @@ func exposures(o *object) []exposure {
 		})
 	}
 	return slices.DeleteFunc(all, func(e exposure) bool {
-		return e.value == "" || notSecret.MatchString(e.value) || secrets.IsEncrypted(o.data) && secrets.IsCipher(e.value)
+		return e.value == "" || notSecret.MatchString(e.value) || (secrets.IsEncrypted(o.data) && secrets.IsCipher(e.value))
 	})
 }
 

@@ -58,7 +58,7 @@ type twinObject struct {
 func twinObjectsOf(v *variant) (all []twinObject) {
 	for _, o := range v.objects {
 		spec, _ := o.data["spec"].(map[string]any)
-		if !o.is(settings.Group, device.Kind) && !o.is(settings.Group, device.ModelKind) || spec == nil {
+		if (!o.is(settings.Group, device.Kind) && !o.is(settings.Group, device.ModelKind)) || spec == nil {
 			continue
 		}
 		t := twinObject{object: o, tree: map[string]any{"name": o.id().Name, "spec": spec}}

@@ -21,7 +21,7 @@ func (set *imageSet) additions() (written map[string]wire.Image, images []wire.I
 	written = map[string]wire.Image{}
 	for i, use := range set.uses {
 		image := wire.Image{Reference: set.references[i], Digest: set.pins[i].Digest, Listed: use.object == nil}
-		if image.Reference == "" || set.pins[i].Problem != "" || image.Digest == "" && !image.Listed {
+		if image.Reference == "" || set.pins[i].Problem != "" || (image.Digest == "" && !image.Listed) {
 			continue
 		}
 		if !image.Listed {

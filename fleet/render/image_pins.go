@@ -99,7 +99,7 @@ func (w *work) pinnedApps() (apps []pinning.App) {
 	}
 	for _, app := range w.fleet.Apps {
 		keeps, rendered := reused[app.Name]
-		apps = append(apps, pinning.App{Name: app.Name, Team: app.TeamName(), Reused: keeps || !rendered && w.renderer.Accepted})
+		apps = append(apps, pinning.App{Name: app.Name, Team: app.TeamName(), Reused: keeps || (!rendered && w.renderer.Accepted)})
 	}
 	return apps
 }

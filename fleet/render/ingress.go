@@ -17,8 +17,8 @@ import (
 // needsTrafficLevel reports whether only a site of level wire.CapabilityTraffic acts on an object. An Ingress or Gateway of
 // another class does not count: an older site may serve it with a controller of its own.
 func needsTrafficLevel(o *object) bool {
-	return o.is("networking.k8s.io", "Ingress") && ingressClass(o) == annotation.Class || overflows(o) ||
-		o.is("gateway.networking.k8s.io", "Gateway") && textAt(o.data, "spec", "gatewayClassName") == annotation.Class ||
+	return (o.is("networking.k8s.io", "Ingress") && ingressClass(o) == annotation.Class) || overflows(o) ||
+		(o.is("gateway.networking.k8s.io", "Gateway") && textAt(o.data, "spec", "gatewayClassName") == annotation.Class) ||
 		o.is("atoll.dev", "SiteSettings")
 }
 
@@ -115,7 +115,7 @@ func (w *work) warnOfWebPorts(ingress *object, objects []placed) {
 	for _, o := range objects {
 		var spec corev1.ServiceSpec
 		if !o.is("", "Service") || wantsNetwork(o.object) || !convert(withValues(o.data, w.valuesAt(o.at))["spec"], &spec) ||
-			spec.Type != corev1.ServiceTypeLoadBalancer || spec.LoadBalancerClass != nil && *spec.LoadBalancerClass != builtinLoadBalancer {
+			spec.Type != corev1.ServiceTypeLoadBalancer || (spec.LoadBalancerClass != nil && *spec.LoadBalancerClass != builtinLoadBalancer) {
 			continue
 		}
 		for _, port := range spec.Ports {

@@ -35,7 +35,7 @@ func (w *work) explainLeftovers(ctx context.Context) {
 	}
 	patterns := secretPatterns()
 	l := &leftovers{work: w, translator: migrate.Repository{Files: w.fleet.Files, IsSecret: func(key, value string) bool {
-		return secretKey.MatchString(key) && !referenceKey.MatchString(key) && value != "" && !notSecret.MatchString(value) ||
+		return (secretKey.MatchString(key) && !referenceKey.MatchString(key) && value != "" && !notSecret.MatchString(value)) ||
 			slices.ContainsFunc(patterns, func(p secretPattern) bool { return p.pattern.MatchString(value) })
 	}}}
 	for _, app := range w.fleet.Apps {

@@ -13,7 +13,7 @@ func (w *work) setNamespace(v *variant, o *object) {
 	k := w.kinds.Lookup(apiVersion, o.kind())
 	namespace, _ := m["namespace"].(string)
 	switch {
-	case k == nil && (o.unchecked || definedElsewhere(app, o) || app.Team != nil && o.annotation(SchemaAnnotation) == "off"):
+	case k == nil && (o.unchecked || definedElsewhere(app, o) || (app.Team != nil && o.annotation(SchemaAnnotation) == "off")):
 		if o.unchecked = true; namespace == "" { // the site takes it away if the kind has none
 			m["namespace"] = app.Namespace
 		}

@@ -22,8 +22,8 @@ func wantsNetwork(o *object) bool {
 
 // usesNetworks reports whether an older site would refuse an object, or publish it on the main LAN.
 func usesNetworks(o *object) bool {
-	return wantsNetwork(o) || o.is(settings.Group, settings.Kind) &&
-		(dryrun.At(o.data, []string{"spec", "networks"}) != nil || dryrun.At(o.data, []string{"spec", "routeBetweenNetworks"}) != nil)
+	return wantsNetwork(o) || (o.is(settings.Group, settings.Kind) &&
+		(dryrun.At(o.data, []string{"spec", "networks"}) != nil || dryrun.At(o.data, []string{"spec", "routeBetweenNetworks"}) != nil))
 }
 
 // siteNetworks is what the repository says about the further networks of one site.
@@ -67,7 +67,7 @@ func (p *portCheck) placeOnNetworks(s *place) map[*object]string {
 			err := settings.CheckNetworkService(&svc)
 			// A chart may put one annotation on all its Services, and a ClusterIP is published nowhere anyway.
 			refuse := cmp.Or(svc.Spec.Type, corev1.ServiceTypeClusterIP) != corev1.ServiceTypeClusterIP &&
-				(s.declared || !networks.variable && len(portVariables(o)) == 0)
+				(s.declared || (!networks.variable && len(portVariables(o)) == 0))
 			told := p.onlyWarnsOf == nil || p.onlyWarnsOf(a.v.app)
 			if err == nil {
 				_, addr, placeErr := networks.all.Place(&svc)
@@ -96,7 +96,7 @@ func networkPath() []string { return []string{"metadata", "annotations", setting
 
 // reportUnplaced reports a Service once, although each site may have a text of its own.
 func (p *portCheck) reportUnplaced(s *place, o *object, why error, refuse bool) {
-	if refused, reported := p.unplaced[o]; refused || reported && !refuse {
+	if refused, reported := p.unplaced[o]; refused || (reported && !refuse) {
 		return
 	}
 	p.unplaced[o] = refuse

@@ -74,7 +74,7 @@ func (w *work) checkOverflow(o placed, objects []placed) {
 	}
 	for _, b := range backends {
 		if !slices.ContainsFunc(imp.Spec.Ports, func(p mcsv1.ServicePort) bool {
-			return p.Port == b.Port.Number || p.Name != "" && p.Name == b.Port.Name
+			return p.Port == b.Port.Number || (p.Name != "" && p.Name == b.Port.Name)
 		}) {
 			warn("the ServiceImport "+name+" lacks the port of the Ingress's backend", "give the import a port of the same number and name")
 		}

@@ -89,7 +89,7 @@ func (c *ownersCheck) conflictsAmong(s *place, uses []use) (all []conflict) {
 }
 
 func grants(t *repo.Team, u use) bool {
-	return slices.Contains(t.Spec.Ports, u.port.number) || u.host != "" && team.HasHost(&t.Team, u.host)
+	return slices.Contains(t.Spec.Ports, u.port.number) || (u.host != "" && team.HasHost(&t.Team, u.host))
 }
 
 // commonObjects finds a team's objects that the platform has too. The platform's plan says that the team's app stays.

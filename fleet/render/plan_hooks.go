@@ -44,7 +44,7 @@ func (c *comparison) addLifecycle(p *AppPlan) {
 			from = &lifecycle{}
 		}
 		p.Hooks = addHookRuns(p.Hooks, from, to, sites)
-		p.AtSite = p.AtSite || to != nil && to.Chart != nil
+		p.AtSite = p.AtSite || (to != nil && to.Chart != nil)
 	}
 }
 

@@ -159,13 +159,13 @@ func (costs *imageCosts) addImages(w *work, p *Plan) {
 	for _, set := range w.imageSets {
 		for i, pin := range set.pins {
 			at := appImage{set.v.app.Name, set.references[i]}
-			if len(set.sites) == 0 || at.reference == "" || pin.Problem != "" || !changes[at.app] && !pin.Notable {
+			if len(set.sites) == 0 || at.reference == "" || pin.Problem != "" || (!changes[at.app] && !pin.Notable) {
 				continue
 			}
 			row := ImagePlan{App: at.app, Reference: at.reference, Digest: pin.Digest, Note: pin.Note}
 			fetched, isNew := costs.byImage[at]
 			_, inspected := costs.platforms[pin.Digest]
-			if row.Bytes = fetched; isNew && !inspected || pin.Digest == "" && changes[at.app] && costs.newToSome(set, i) {
+			if row.Bytes = fetched; (isNew && !inspected) || (pin.Digest == "" && changes[at.app] && costs.newToSome(set, i)) {
 				row.Bytes = -1
 			}
 			if isNew && inspected {
@@ -207,7 +207,7 @@ func (costs *imageCosts) checkArchitectures(set *imageSet, i int) []string {
 		built = append(built, p.Arch)
 	}
 	placement := fmt.Sprint(use.PodSpec["nodeSelector"], use.PodSpec["affinity"])
-	if slices.Contains(built, "") || use.Volume && len(built) == 1 || strings.Contains(placement, "kubernetes.io/arch") {
+	if slices.Contains(built, "") || (use.Volume && len(built) == 1) || strings.Contains(placement, "kubernetes.io/arch") {
 		return nil
 	}
 	lacking := map[string][]string{} // sites by architecture

@@ -74,7 +74,7 @@ func needsSurge(kind string, workload map[string]any, replicas int) bool {
 	}
 	var strategy appsv1.DeploymentStrategy // a DaemonSet's has the same keys
 	if !convert(dryrun.At(workload, []string{"spec", key}), &strategy) ||
-		strategy.Type != "" && strategy.Type != appsv1.RollingUpdateDeploymentStrategyType {
+		(strategy.Type != "" && strategy.Type != appsv1.RollingUpdateDeploymentStrategyType) {
 		return false
 	}
 	rolling := cmp.Or(strategy.RollingUpdate, &appsv1.RollingUpdateDeployment{})

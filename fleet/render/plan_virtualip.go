@@ -131,8 +131,8 @@ func (c addressComparison) specsAt(site string) (before, after settings.Spec) {
 	if was.Variables, known = c.previous.valuesAt(site, was.App); !known {
 		was.Variables = sameApp.Variables
 	}
-	kept := c.settingsIn(was.Digest).keptBy() != "" || sameApp.App == "" && c.contents(was.Digest).bundle.Guards.KeepOnRemoval
-	if sameApp.Unfit != "" || is.App == "" && kept || is.Digest == was.Digest && c.compared.same(was.Variables, is.Variables) {
+	kept := c.settingsIn(was.Digest).keptBy() != "" || (sameApp.App == "" && c.contents(was.Digest).bundle.Guards.KeepOnRemoval)
+	if sameApp.Unfit != "" || (is.App == "" && kept) || (is.Digest == was.Digest && c.compared.same(was.Variables, is.Variables)) {
 		return before, after
 	}
 	return c.specOf(was), c.specOf(is)

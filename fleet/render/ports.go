@@ -154,7 +154,7 @@ func (p *portCheck) claimsAt(s *place, keys []string) iter.Seq2[*onSite, portCla
 // collides compares two claims to one number. Kubernetes allocates node ports regardless of their protocol.
 func (c portClaim) collides(other portClaim) bool {
 	return c.service != other.service && c.address == other.address &&
-		(c.protocol == other.protocol || c.key == "nodePort" && other.key == "nodePort")
+		(c.protocol == other.protocol || (c.key == "nodePort" && other.key == "nodePort"))
 }
 
 func (p *portCheck) claims(a *onSite, key string) []portClaim {

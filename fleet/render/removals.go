@@ -114,7 +114,7 @@ func (c *comparison) removals(deleted map[string]*Removal, step [2]wire.Digest, 
 // outlivesTeam reports whether an object that leaves a guard is a limit on a namespace that the team has lost.
 func outlivesTeam(i id, after *contents) bool {
 	lost := after.objects[id{Kind: "Namespace", Name: i.Namespace}] == nil
-	return i.Group == "admissionregistration.k8s.io" || i.Name == team.ObjectName && lost
+	return i.Group == "admissionregistration.k8s.io" || (i.Name == team.ObjectName && lost)
 }
 
 // removalOf says what a site does with an object that has left its app. older is a site below wire.CapabilityVerdict.

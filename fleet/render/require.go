@@ -18,7 +18,7 @@ func (w *work) checkRequire() {
 		for _, s := range w.sites {
 			switch {
 			case !app.AimsOutside(s.labels, s.cohorts):
-			case s.declared || w.renderer.NewlyOutside != nil && w.renderer.NewlyOutside(app.Name, s.name, s.labels):
+			case s.declared || (w.renderer.NewlyOutside != nil && w.renderer.NewlyOutside(app.Name, s.name, s.labels)):
 				caused = append(caused, s)
 			default:
 				others = append(others, s)

@@ -47,7 +47,7 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 	}
 	owned := func(app string) bool {
 		owner, exists := owners[app]
-		return exists && owner == c.Team || !exists && (c.Team == "" || slices.Contains(c.Had, app))
+		return (exists && owner == c.Team) || (!exists && (c.Team == "" || slices.Contains(c.Had, app)))
 	}
 	ownWork, ownPrevious := newWork(r, fleet.Of(c.Team)), previous.only(owned)
 	if c.Team != "" {

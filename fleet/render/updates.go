@@ -206,7 +206,7 @@ func (u updateTally) addPossible(c *comparison, o groupOutcome) {
 // refuses decides between a finding and a warning. A step that works at a site that is behind is a revert, which must
 // always be possible. A site that is behind does not keep a step from the sites that can take it.
 func (b *blockedUpdate) refuses() bool {
-	return !b.worksBehind && (b.failsCurrent || b.failsBehind && !b.worksCurrent)
+	return !b.worksBehind && (b.failsCurrent || (b.failsBehind && !b.worksCurrent))
 }
 
 func (u updateTally) report(w *work) (replaced map[string][]Removal, warnings []string) {

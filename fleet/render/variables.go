@@ -33,7 +33,7 @@ func (w *work) protectText(v *variant) {
 			return
 		}
 		for _, r := range substitute.References(tree) {
-			if r.Escaped || r.Closed && slices.Contains(slices.Concat(rules.Declared, substitute.Builtin()), r.Name) {
+			if r.Escaped || (r.Closed && slices.Contains(slices.Concat(rules.Declared, substitute.Builtin()), r.Name)) {
 				continue
 			}
 			if meant := nearMiss(r.Name, rules.Declared); meant != "" {

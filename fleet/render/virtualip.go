@@ -12,7 +12,7 @@ func setsVirtualIP(o *object) bool {
 
 // needsVerdictLevel reports whether an object has a field that a site below level wire.CapabilityVerdict would refuse.
 func needsVerdictLevel(o *object) bool {
-	return usesNetworks(o) || o.is(settings.Group, settings.Kind) &&
+	return usesNetworks(o) || (o.is(settings.Group, settings.Kind) &&
 		(dryrun.At(o.data, []string{"spec", "releasedVirtualIPs"}) != nil || dryrun.At(o.data, []string{"spec", "failover"}) != nil ||
-			dryrun.At(o.data, []string{"spec", "backups", "verifyEvery"}) != nil)
+			dryrun.At(o.data, []string{"spec", "backups", "verifyEvery"}) != nil))
 }

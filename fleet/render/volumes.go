@@ -71,7 +71,7 @@ func namesClass(node any, class string) bool {
 	switch x := node.(type) {
 	case map[string]any:
 		for key, child := range x {
-			if (key == "storageClassName" || key == "storageClass" || key == "atoll.dev/migrate-to") && child == class || namesClass(child, class) {
+			if ((key == "storageClassName" || key == "storageClass" || key == "atoll.dev/migrate-to") && child == class) || namesClass(child, class) {
 				return true
 			}
 		}
@@ -90,7 +90,7 @@ func withClassesOf(before, after map[string]any) map[string]any {
 	after, _ = deepCopy(after).(map[string]any)
 	for _, claim := range claimsIn(after) {
 		for _, old := range claimsIn(before) {
-			if textAt(old, "metadata", "name") != textAt(claim, "metadata", "name") || classOf(old) != volumeapi.ClassName && classOf(claim) != volumeapi.ClassName {
+			if textAt(old, "metadata", "name") != textAt(claim, "metadata", "name") || (classOf(old) != volumeapi.ClassName && classOf(claim) != volumeapi.ClassName) {
 				continue
 			}
 			unstructured.RemoveNestedField(claim, "spec", "storageClassName")
@@ -113,10 +113,10 @@ func (w *work) warnOfLocalData(s *place, objects []placed) {
 	})
 	isLocal := func(claim map[string]any) bool {
 		return textAt(claim, "metadata", "annotations", "atoll.dev/migrate-to") == "" &&
-			(classOf(claim) == localClass || dryrun.At(claim, []string{"spec", "storageClassName"}) == nil && !ownDefault)
+			(classOf(claim) == localClass || (dryrun.At(claim, []string{"spec", "storageClassName"}) == nil && !ownDefault))
 	}
 	for _, o := range objects {
-		if !o.is("apps", "Deployment") && !o.is("apps", "StatefulSet") || o.annotation(localDataMarker) == "accepted" {
+		if (!o.is("apps", "Deployment") && !o.is("apps", "StatefulSet")) || o.annotation(localDataMarker) == "accepted" {
 			continue
 		}
 		if path := unpinnedHostData(o.data); path != "" {

@@ -144,7 +144,7 @@ func (l *loader) isUsed(name string) bool {
 	named := func(v Values) bool { return v.File == name }
 	return slices.ContainsFunc(l.fleet.Apps, func(a *App) bool {
 		return under(name, a.Path) || slices.ContainsFunc(a.Values, named) || slices.ContainsFunc(a.Overlays, func(o Overlay) bool {
-			return o.Path != "" && under(name, o.Path) || slices.ContainsFunc(o.Values, named)
+			return (o.Path != "" && under(name, o.Path)) || slices.ContainsFunc(o.Values, named)
 		})
 	})
 }

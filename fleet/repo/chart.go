@@ -67,7 +67,7 @@ func readChartOver(v value, base Chart) *Chart {
 		if !written && inherited != "" {
 			return inherited
 		}
-		if f.null() || f.node.Tag == "!!str" && f.node.Value == "" {
+		if f.null() || (f.node.Tag == "!!str" && f.node.Value == "") {
 			v.finding("has no "+key, "write `chart: {repository: https://charts.example.com, name: NAME, version: 1.2.3}`")
 			return ""
 		}

@@ -144,7 +144,7 @@ func readSeries(parent value, f map[string]value, key string) string {
 }
 
 // blank reports whether a value is missing, null or the empty string.
-func (v value) blank() bool { return v.null() || v.node.Tag == "!!str" && v.node.Value == "" }
+func (v value) blank() bool { return v.null() || (v.node.Tag == "!!str" && v.node.Value == "") }
 
 // fraction reads 0.05 and 5%. ok is false outside [0, 1).
 func fraction(text string) (n float64, ok bool) {

@@ -48,7 +48,7 @@ func canonicalDays(text string) (days []string) {
 			to = from
 		}
 		first, last := weekday(from), weekday(to)
-		if first < 0 || last < 0 || isRange && first == last { // Mon-Mon is one day, or all
+		if first < 0 || last < 0 || (isRange && first == last) { // Mon-Mon is one day, or all
 			days = append(days, strings.TrimSpace(part))
 			continue
 		}

@@ -168,7 +168,7 @@ func (r teamReader) readHost(t *Team, item value) {
 		return
 	}
 	covers := func(pattern, name string) bool {
-		return pattern == name || strings.HasPrefix(pattern, "*.") && strings.HasSuffix(name, pattern[1:])
+		return pattern == name || (strings.HasPrefix(pattern, "*.") && strings.HasSuffix(name, pattern[1:]))
 	}
 	for _, taken := range slices.Sorted(maps.Keys(r.hosts)) {
 		if other := r.hosts[taken]; other != t.Name && (covers(taken, host) || covers(host, taken)) {

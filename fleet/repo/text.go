@@ -28,7 +28,7 @@ func Octals(file string, root *yaml.Node) Findings {
 }
 
 func hasLeadingZero(n *yaml.Node) bool {
-	return n.Tag == "!!int" && leadingZero.MatchString(n.Value) || slices.ContainsFunc(n.Content, hasLeadingZero)
+	return (n.Tag == "!!int" && leadingZero.MatchString(n.Value)) || slices.ContainsFunc(n.Content, hasLeadingZero)
 }
 
 // objectToOctals finds numbers such as 0421, which YAML reads as 273. A store number and a file mode look alike, so
@@ -38,7 +38,7 @@ func (l *loader) objectToOctals(v value) {
 	case n == nil:
 	case n.Kind == yaml.MappingNode:
 		for i := 0; i+1 < len(n.Content); i += 2 {
-			if key := n.Content[i].Value; key != "values" || v.key != "" && !strings.HasSuffix(v.key, "]") {
+			if key := n.Content[i].Value; key != "values" || (v.key != "" && !strings.HasSuffix(v.key, "]")) {
 				l.objectToOctals(v.at(key, n.Content[i+1]))
 			}
 		}

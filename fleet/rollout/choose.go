@@ -14,7 +14,9 @@ func (l *look) tell() {
 	case Running, Baking, AwaitingApproval, Waiting:
 		// Sites of waves that have passed come first: they were away.
 		passed := func(s *Site) bool { return s.Wave >= 0 && s.Wave < l.st.Wave }
-		current := func(s *Site) bool { return s.Wave == l.st.Wave || s.Wave > l.st.Wave && l.st.Wave == len(l.p.Waves)-1 }
+		current := func(s *Site) bool {
+			return s.Wave == l.st.Wave || (s.Wave > l.st.Wave && l.st.Wave == len(l.p.Waves)-1)
+		}
 		free := l.choose(l.places(), false, passed)
 		l.queue(false, passed)
 		if !l.cutOff() {
@@ -38,7 +40,7 @@ func (l *look) choose(places int, away bool, which func(*Site) bool) int {
 	for i := range l.sites {
 		s := &l.sites[i]
 		keeps := l.keepsPlace(s)
-		if s.Told || s.Held || s.Blocked || s.Queue || !s.Reachable && !away || places <= 0 && !keeps || !which(s) {
+		if s.Told || s.Held || s.Blocked || s.Queue || (!s.Reachable && !away) || (places <= 0 && !keeps) || !which(s) {
 			continue
 		}
 		l.out = append(l.out, i)

@@ -10,7 +10,7 @@ import (
 // one. Such a site has finished its change, so it takes no slot and has no deadline. Once the rollout is done or undone,
 // only the state of the apps counts: an outage at a payment provider must not stop an approved release.
 func (l *look) countMetrics(s *Site, c *Counts, wave int) bool {
-	if !s.Told || s.Verdict != Healthy || l.p.Undo || l.st.State == Done || !s.Breached && s.Measuring.IsZero() {
+	if !s.Told || s.Verdict != Healthy || l.p.Undo || l.st.State == Done || (!s.Breached && s.Measuring.IsZero()) {
 		return false
 	}
 	switch {
@@ -41,7 +41,7 @@ type unproven struct{ all, awaited int }
 // pass until one of them has answered.
 func (l *look) awaitsEvents() bool {
 	u := l.unproven[l.st.Wave]
-	return u.awaited > 0 || u.all > 0 && l.st.Waves[l.st.Wave].answered() == 0
+	return u.awaited > 0 || (u.all > 0 && l.st.Waves[l.st.Wave].answered() == 0)
 }
 
 func (l *look) eventsText(wave string) string {

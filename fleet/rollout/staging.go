@@ -29,8 +29,8 @@ func (s *Site) tried() bool { return s.Told || s.Stage != NotStaged }
 // countPending counts a reachable site that has not activated the release, and reports whether it was one. Such a site
 // is no evidence and has no deadline.
 func (l *look) countPending(s *Site, c *Counts, wave int) bool {
-	waits := s.Stage != NotStaged || !s.Told && (s.Blocked || s.Queue)
-	if !waits || !s.Reachable || s.tried() && (s.Verdict == RolledBack || s.Verdict == Failed) {
+	waits := s.Stage != NotStaged || (!s.Told && (s.Blocked || s.Queue))
+	if !waits || !s.Reachable || (s.tried() && (s.Verdict == RolledBack || s.Verdict == Failed)) {
 		return false
 	}
 	// A halt takes the site's turn away, and with it the deadline that made the failure count. The failure has to stay
@@ -63,7 +63,7 @@ func (l *look) countPending(s *Site, c *Counts, wave int) bool {
 	default:
 		c.Waiting++
 	}
-	if wave >= 0 && (s.Blocked || s.Told && !slot) {
+	if wave >= 0 && (s.Blocked || (s.Told && !slot)) {
 		l.blocked++
 	}
 	return true
@@ -81,10 +81,10 @@ func (l *look) queue(away bool, which func(*Site) bool) {
 	limited := l.p.Waves[l.st.Wave].AtOnce > 0
 	for i := range l.sites {
 		s := &l.sites[i]
-		if !s.Queue || s.Held || !s.Reachable && (!away || s.Told) || !which(s) {
+		if !s.Queue || s.Held || (!s.Reachable && (!away || s.Told)) || !which(s) {
 			continue
 		}
-		if !s.Told || s.Stage == Staged || limited && !l.stagesInSlot(s) {
+		if !s.Told || s.Stage == Staged || (limited && !l.stagesInSlot(s)) {
 			l.queued = append(l.queued, i)
 		}
 	}

@@ -96,7 +96,7 @@ func (s stanza) open(id age.Identity) ([]byte, error) {
 		return nil, err
 	}
 	secret, err := io.ReadAll(io.LimitReader(r, keyBytes+2))
-	if err != nil || len(secret) != keyBytes && len(secret) != keyBytes+1 {
+	if err != nil || (len(secret) != keyBytes && len(secret) != keyBytes+1) {
 		return nil, errors.New("it is damaged")
 	}
 	return secret, nil

@@ -18,7 +18,7 @@ func TestOnlyItsOwnKeyOpensATeamsSecret(t *testing.T) {
 		all, _ := encrypted(t, manifest, hub.ForTeam(owner).Recipient())
 		for _, reader := range teams {
 			_, err := hub.ForTeam(reader).Open(all[0])
-			if reader == owner && err != nil || reader != owner && !errors.Is(err, secrets.ErrNotForHub) {
+			if (reader == owner && err != nil) || (reader != owner && !errors.Is(err, secrets.ErrNotForHub)) {
 				t.Errorf("team %q opens a secret of team %q: %v", reader, owner, err)
 			}
 			if reader != owner && reader != "" && !strings.Contains(remedy.Of(err), "secret encrypt --team "+reader) {

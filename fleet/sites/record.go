@@ -53,7 +53,7 @@ func (c *recordCache) put(r *record) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old := c.byName[r.site.Name]
-	if old == nil || old.version < r.version || old.version == r.version && old.details == nil {
+	if old == nil || old.version < r.version || (old.version == r.version && old.details == nil) {
 		c.byName[r.site.Name] = r
 	}
 }

@@ -40,7 +40,7 @@ func (f *outputFlag) choices() string {
 func attachedOutput(flags []cli.Flag, arg string) (item, bool) {
 	f, declared := findFlag(flags, "o").(*outputFlag)
 	format, attached := strings.CutPrefix(arg, "-o")
-	if !declared || !attached || format != "wide" && !slices.Contains(f.formats, format) {
+	if !declared || !attached || (format != "wide" && !slices.Contains(f.formats, format)) {
 		return item{}, false
 	}
 	return item{[]string{"-o=" + format}, f, format}, true

@@ -54,8 +54,8 @@ func (f *File) Size() int64 { return f.size }
 // interrupted body is kept.
 func (f *File) Append(response *http.Response, maxBytes int64) error {
 	start, status, span := f.size, response.StatusCode, response.Header.Get("Content-Range")
-	continues := status == http.StatusOK && start == 0 ||
-		status == http.StatusPartialContent && strings.HasPrefix(span, fmt.Sprintf("bytes %d-", start))
+	continues := (status == http.StatusOK && start == 0) ||
+		(status == http.StatusPartialContent && strings.HasPrefix(span, fmt.Sprintf("bytes %d-", start)))
 	if !continues {
 		return fmt.Errorf("%w: status %d and Content-Range %.80q for offset %d", ErrWrongRange, status, span, start)
 	}

@@ -100,7 +100,7 @@ func (r *reader) readComment(line []byte) {
 	if len(words) == 1 && words[0] == "EOF" {
 		r.page.openMetrics = true
 	}
-	if len(words) < 2 || words[0] != "TYPE" && words[0] != "HELP" {
+	if len(words) < 2 || (words[0] != "TYPE" && words[0] != "HELP") {
 		return
 	}
 	family := legacyName(strings.Trim(words[1], `"`), ":")

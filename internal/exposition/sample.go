@@ -56,11 +56,11 @@ func firstSample(parser textparse.Parser) *model.Sample {
 // legacyName writes a quoted name such as http.requests with underscores, as client libraries do for older scrapers.
 // Selectors and the hub's relay take no other names. extra holds further characters that may stay.
 func legacyName(name, extra string) string {
-	if name == "" || '0' <= name[0] && name[0] <= '9' {
+	if name == "" || ('0' <= name[0] && name[0] <= '9') {
 		name = "_" + name
 	}
 	return strings.Map(func(r rune) rune {
-		if 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune(extra, r) {
+		if ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || strings.ContainsRune(extra, r) {
 			return r
 		}
 		return '_'

@@ -32,7 +32,7 @@ func (m MSS) Dial(ctx context.Context, network, address string) (net.Conn, error
 }
 
 func (m MSS) control(_, address string, conn syscall.RawConn) error {
-	if to, err := netip.ParseAddrPort(address); m == 0 || err == nil && to.Addr().IsLoopback() {
+	if to, err := netip.ParseAddrPort(address); m == 0 || (err == nil && to.Addr().IsLoopback()) {
 		return nil
 	}
 	return conn.Control(m.set)

@@ -59,7 +59,7 @@ func New(cfg Config) (*Bucket, error) {
 	malformed := remedy.Wrap(errors.New("the address of the bucket is not complete"),
 		"write it as https://ENDPOINT/BUCKET/PREFIX, without keys")
 	u, err := url.Parse(cfg.URL)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || u.User != nil || u.RawQuery != "" {
 		return nil, malformed
 	}
 	bucket, prefix, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(u.Path, "/"), "/"), "/")

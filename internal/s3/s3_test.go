@@ -81,7 +81,7 @@ func TestOnRealStorage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			row.cfg.Transport = transport(func(r *http.Request) (*http.Response, error) {
-				if r.URL.Host != row.host || r.Method == http.MethodPut && r.Header.Get("Content-Md5") == "" {
+				if r.URL.Host != row.host || (r.Method == http.MethodPut && r.Header.Get("Content-Md5") == "") {
 					t.Errorf("%s %s with Content-MD5 %q", r.Method, r.URL, r.Header.Get("Content-Md5"))
 				}
 				return direct.RoundTrip(r)

@@ -107,7 +107,7 @@ func TestStrayArgumentsAreReported(t *testing.T) {
 		"fleet tunnel a b:22":             "",
 	} {
 		p := probeLine(t, "atoll "+line)
-		if p.ran == nil || p.err != nil || p.out != "" || !strings.Contains(p.errs, want) || want == "" && p.errs != "" {
+		if p.ran == nil || p.err != nil || p.out != "" || !strings.Contains(p.errs, want) || (want == "" && p.errs != "") {
 			t.Errorf("%s: %+v, want it to run and to warn %q", line, p, want)
 		}
 	}
@@ -117,7 +117,7 @@ func TestTyposGetSuggestions(t *testing.T) {
 	walkCommands("atoll", newApp(Streams{}).Commands, func(name string, c *cli.Command) {
 		for _, sub := range c.VisibleCommands() {
 			p := probeLine(t, name, sub.Name[:1]+sub.Name, "word")
-			if !strings.Contains(remedy.Of(p.err)+p.errs, "`"+name+" "+sub.Name+"`?") || c.Action == nil && !p.refused() {
+			if !strings.Contains(remedy.Of(p.err)+p.errs, "`"+name+" "+sub.Name+"`?") || (c.Action == nil && !p.refused()) {
 				t.Errorf("a typo in %s %s: %+v", name, sub.Name, p)
 			}
 		}

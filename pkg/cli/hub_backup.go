@@ -77,7 +77,7 @@ func scheduledRestoreFlags() []cli.Flag {
 // restoreHub restores from a file or from scheduled backups. siteBackups says what has become of the sites' backups.
 func restoreHub(c *cli.Context, s Streams, ids []age.Identity) (m backup.Manifest, siteBackups string, err error) {
 	from := hub.BackupLocation{Address: c.String("from"), Region: c.String("from-region"), CredentialsFile: c.String("from-credentials")}
-	if info, err := os.Stat(from.Address); from.IsBucket() || err == nil && info.IsDir() {
+	if info, err := os.Stat(from.Address); from.IsBucket() || (err == nil && info.IsDir()) {
 		if c.Bool("skip-site-backups") && c.IsSet("backup-dir") {
 			return m, "", argument.Wrong(remedy.Wrap(errors.New("--skip-site-backups leaves nothing for --backup-dir"), "give only one of them"))
 		}

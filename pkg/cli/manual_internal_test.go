@@ -196,7 +196,7 @@ func TestManualCommandsFindMistakes(t *testing.T) {
 		found := quotedCommands(page)
 		if len(found) != 1 {
 			t.Errorf("%q has the commands %v", page, found)
-		} else if err := found[0].check(t); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		} else if err := found[0].check(t); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: got %v, want %q", page, err, want)
 		}
 	}

@@ -44,7 +44,7 @@ func nodeCommand(s Streams) *cli.Command {
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			// An unset shell variable must not retire the server on which the command runs.
-			if c.NArg() > 1 || c.NArg() == 1 && c.Args().First() == "" {
+			if c.NArg() > 1 || (c.NArg() == 1 && c.Args().First() == "") {
 				return argument.Wrong(remedy.Wrap(errors.New("name one node, or none for this node"), "`atoll kubectl get nodes` shows them"))
 			}
 			if c.Duration("timeout") <= 0 {
@@ -89,7 +89,7 @@ func retireFromSite(ctx context.Context, c *cli.Context, s Streams) error {
 		r.UID, r.Confirmed = p.UID, true
 		err = followRetirement(ctx, s, r, &p, func() bool {
 			leftKeys, left = retire.Marked(dataDir)
-			return p.Removed || self && left
+			return p.Removed || (self && left)
 		})
 	}
 	if err == nil && self && left {

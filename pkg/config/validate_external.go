@@ -15,7 +15,7 @@ func (c Config) externalDatastoreWarnings() []string {
 	given, defaults := reflect.ValueOf(c), reflect.ValueOf(Default())
 	for i := range given.NumField() {
 		tag, value := given.Type().Field(i).Tag, given.Field(i)
-		if tag.Get("group") != "snapshots" || value.Kind() == reflect.Slice && value.Len() == 0 {
+		if tag.Get("group") != "snapshots" || (value.Kind() == reflect.Slice && value.Len() == 0) {
 			continue
 		}
 		if !reflect.DeepEqual(value.Interface(), defaults.Field(i).Interface()) {

@@ -36,7 +36,7 @@ func TestAClaimReportsItsDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := claimstatus.Condition(claim, claimstatus.DiskProblem)
-		if !strings.HasPrefix(c.Reason+" "+c.Message, step.want) || step.want == "" && len(claim.Status.Conditions) > 0 {
+		if !strings.HasPrefix(c.Reason+" "+c.Message, step.want) || (step.want == "" && len(claim.Status.Conditions) > 0) {
 			t.Errorf("the conditions are %v, want %q", claim.Status.Conditions, step.want)
 		}
 	}

@@ -66,7 +66,7 @@ func usable(server string) bool {
 		host = server
 	}
 	addr, err := netip.ParseAddr(host)
-	return hostPattern.MatchString(server) && host != "localhost" && (err != nil || !addr.IsLoopback() && !addr.IsUnspecified())
+	return hostPattern.MatchString(server) && host != "localhost" && (err != nil || (!addr.IsLoopback() && !addr.IsUnspecified()))
 }
 
 // assigned reads lines like KEY=a b. As in systemd, they add up, and an empty one clears the list.

@@ -173,7 +173,7 @@ func TestForeignTypeChanges(t *testing.T) {
 		{"renamed type", "Inner", "Other", "dep.Inner: the type is gone"},
 	} {
 		got := strings.Join(recorded.brokenBy(load(strings.ReplaceAll(dependency, row.from, row.to))), "\n")
-		if !strings.Contains(got, row.want) || row.want == "" && got != "" {
+		if !strings.Contains(got, row.want) || (row.want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", row.name, got, row.want)
 		}
 	}

@@ -297,7 +297,7 @@ func (s *certifiedChain) officeSees(subjects map[keyPairFiles]string) error {
 	for pair, subject := range subjects {
 		client := []string{"--cert", pair.chain, "--key", pair.key}
 		out, err := s.runIn(nil, append([]string{"curl", "-sS", "--noproxy", "*", "--cacert", s.officeFiles.chain, "https://" + web.String()}, client...)...)
-		if err != nil || subject != "" && out != subject || subject == "" && !strings.Contains(out, "SSL certificate error") {
+		if err != nil || (subject != "" && out != subject) || (subject == "" && !strings.Contains(out, "SSL certificate error")) {
 			errs = append(errs, fmt.Errorf("nginx answers %q, want the subject %q", out, subject))
 		}
 		err = s.publishOne(s.mosquitto, append(client, "-h", "127.0.0.1", "-p", port, "--cafile", s.officeFiles.chain)...)

@@ -246,7 +246,7 @@ func (app importedApp) compareVolumes(t *testing.T, pod corev1.PodSpec, want *do
 			continue // replaced by TZ
 		}
 		i := slices.IndexFunc(mounts, func(m corev1.VolumeMount) bool { return m.MountPath == v.Target })
-		if i < 0 || v.ReadOnly && !mounts[i].ReadOnly {
+		if i < 0 || (v.ReadOnly && !mounts[i].ReadOnly) {
 			t.Errorf("%+v is not among %+v", v, mounts)
 			continue
 		}
@@ -265,7 +265,7 @@ func (app importedApp) compareVolumes(t *testing.T, pod corev1.PodSpec, want *do
 				}
 				for _, item := range items {
 					content, err := os.ReadFile(filepath.Join(v.Source, strings.TrimPrefix(item.Path, mounts[i].SubPath)))
-					if text, isText := app.data[object+"/"+item.Key]; err != nil || isText && text != string(content) {
+					if text, isText := app.data[object+"/"+item.Key]; err != nil || (isText && text != string(content)) {
 						t.Errorf("%s of %s differs: %v", item.Path, v.Source, err)
 					}
 				}

@@ -182,7 +182,7 @@ func (s twinStatus) has(facts ...string) error {
 	}
 	for _, fact := range facts {
 		text, inProblem := strings.CutPrefix(fact, "?")
-		if inProblem && !strings.Contains(s.Problem, text) || !inProblem && !strings.Contains("\n"+strings.Join(all, "\n")+"\n", "\n"+fact+"\n") {
+		if (inProblem && !strings.Contains(s.Problem, text)) || (!inProblem && !strings.Contains("\n"+strings.Join(all, "\n")+"\n", "\n"+fact+"\n")) {
 			return fmt.Errorf("no %s in %q: %s", fact, all, s.Problem)
 		}
 	}

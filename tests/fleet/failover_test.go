@@ -240,7 +240,7 @@ func (r *replicas) pushInTime(t *testing.T, h *hubProcess, fault time.Time) stri
 	took := time.Since(fault).Round(100 * time.Millisecond)
 	t.Logf("from the fault to the end of a push: %s", took)
 	// Beside other tests the machine may be too busy, and TCP alone would take hours.
-	if limit := failoverWithin; took > 3*limit || took > limit && tier.Long() {
+	if limit := failoverWithin; took > 3*limit || (took > limit && tier.Long()) {
 		t.Errorf("that is longer than %s", limit)
 	}
 	return release

@@ -100,8 +100,8 @@ func (d chartDrawer) values(indent string, depth int) string {
 	text := indent + "always: here\n"
 	for _, key := range []string{"a", "b", "c", "sub", "global"} {
 		switch nested := key == "sub" || key == "global"; {
-		case d.IntN(3) == 0 || nested && depth == 0:
-		case nested || depth > 0 && d.IntN(3) == 0:
+		case d.IntN(3) == 0 || (nested && depth == 0):
+		case nested || (depth > 0 && d.IntN(3) == 0):
 			text += indent + key + ":\n" + d.values(indent+"  ", depth-1)
 		default:
 			text += indent + key + ": " + d.one("no", "Off", "yes", "y", "'no'", "true", "null", "~", "0421", "0x1F", "1_000", "30", "1.0", "1.10",

@@ -202,7 +202,7 @@ func TestOverflowToAnotherSite(t *testing.T) {
 	awaitOnNode(t, s.hq, "for=10s", "atoll", "kubectl", "logs", "cloud")
 	noError(t, s.lab.Site(2).CutWAN())
 	r := <-inFlight
-	if t.Logf("in flight at the cut: %s", r); r.atShop != 4 || r.atCloud == 0 && !strings.Contains(fmt.Sprint(r.failed), "502") {
+	if t.Logf("in flight at the cut: %s", r); r.atShop != 4 || (r.atCloud == 0 && !strings.Contains(fmt.Sprint(r.failed), "502")) {
 		t.Error("the request in the cloud was repeated, or has no answer")
 	}
 

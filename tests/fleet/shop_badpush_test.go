@@ -68,7 +68,7 @@ func (s *shop) awaitRollout(name, what string, reached func(api.RolloutStatus) b
 }
 
 func canaryDecided(st api.RolloutStatus) bool {
-	return st.State == "Halted" || st.State == "Done" || len(st.Waves) > 0 && st.Waves[0].EndedAt != nil
+	return st.State == "Halted" || st.State == "Done" || (len(st.Waves) > 0 && st.Waves[0].EndedAt != nil)
 }
 
 func (s *wavedShops) wantHalt(release string) {

@@ -234,7 +234,7 @@ func (c *campaign) settle() {
 }
 
 func (c *campaign) sellsAsItShould(t api.SiteTrade, length time.Duration) bool {
-	if c.reachesHub() && (t.State == wire.CannotTrade || t.State == wire.CanTrade && c.with(poweredOff, lanCut) > 0) {
+	if c.reachesHub() && (t.State == wire.CannotTrade || (t.State == wire.CanTrade && c.with(poweredOff, lanCut) > 0)) {
 		if length > 2*toldWithin {
 			c.t.Fatalf("sales have succeeded for %s, and the hub says: %s", length, t.Line(time.Now()))
 		}
@@ -252,7 +252,7 @@ func (c *campaign) failsAsItShould(t api.SiteTrade, length time.Duration) bool {
 	if c.reachesHub() && !told && length > toldWithin {
 		c.t.Fatalf("sales have failed for %s, and the hub says: %s: %s", length, t.Cause, t.Line(time.Now()))
 	}
-	if c.mustSell() || length < 15*time.Second || c.reachesHub() && !told {
+	if c.mustSell() || length < 15*time.Second || (c.reachesHub() && !told) {
 		return false
 	}
 	if c.reachesHub() {
@@ -362,7 +362,7 @@ func (c *campaign) powerCut() {
 // replaceable reports whether the two other nodes have all data.
 func (c *campaign) replaceable(n *lab.Node) bool {
 	hurt := slices.Collect(maps.Keys(c.hurt))
-	return !c.refusesSales() && (len(hurt) == 0 || len(hurt) == 1 && c.faults[n] == poweredOff)
+	return !c.refusesSales() && (len(hurt) == 0 || (len(hurt) == 1 && c.faults[n] == poweredOff))
 }
 
 func (c *campaign) nextVersion(suffix string) string {

@@ -55,7 +55,7 @@ func TestShopFence(t *testing.T) {
 	s.release = s.work.push()
 	for _, seconds := range []time.Duration{1, 2, 3, 4, 5, 6, 8, 20} {
 		s.awaitPromises("4s")
-		if moved := s.cutDatabaseOff(seconds * time.Second); moved && seconds <= 3 || !moved && seconds == 20 {
+		if moved := s.cutDatabaseOff(seconds * time.Second); (moved && seconds <= 3) || (!moved && seconds == 20) {
 			t.Errorf("after a cut of %d s, the database has moved: %t", seconds, moved)
 		}
 	}

@@ -55,7 +55,7 @@ func (h *hubProcess) awaitHubBackup(after time.Time, withSites bool) {
 		if err == nil {
 			err = json.Unmarshal([]byte(out), &st)
 		}
-		if err == nil && (!st.Backup.Last.After(after) || withSites && !st.Backup.SiteBackups.After(after)) {
+		if err == nil && (!st.Backup.Last.After(after) || (withSites && !st.Backup.SiteBackups.After(after))) {
 			err = errors.New(out)
 		}
 		return err

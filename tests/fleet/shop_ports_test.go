@@ -62,5 +62,5 @@ func covers(p nodetest.Port, socket netip.AddrPort, node netip.Addr) bool {
 		nodetest.OnAll: addr.IsUnspecified(), nodetest.OnLoopback: addr.IsLoopback(),
 		nodetest.OnNodeIP: addr == node, nodetest.OnPodNetwork: config.Default().ClusterCIDR.Contains(addr),
 	}
-	return at[p.Address] && (p.First <= port && port <= p.Last || p.First == 0 && port >= firstEphemeral)
+	return at[p.Address] && ((p.First <= port && port <= p.Last) || (p.First == 0 && port >= firstEphemeral))
 }

@@ -41,7 +41,7 @@ func (s *shop) awaitHubVerdict(state wire.TradeState, cause, text string) {
 	began := time.Now()
 	eventually(s.t, 3*time.Minute, fmt.Sprintf("the verdict %s %s at the hub", state, cause), func() error {
 		t, err := s.hubVerdict()
-		if err == nil && (t.State != state || t.Current() && t.Cause != cause || !strings.Contains(t.Text, text)) {
+		if err == nil && (t.State != state || (t.Current() && t.Cause != cause) || !strings.Contains(t.Text, text)) {
 			return fmt.Errorf("it is %s: %s", t.Cause, t.Line(time.Now()))
 		} else if err == nil {
 			s.logf("after %s the hub says: %s", time.Since(began).Round(time.Second), t.Line(time.Now()))

@@ -128,7 +128,7 @@ func TestWindowsOnARealSite(t *testing.T) {
 	noError(s.t, s.node.SetBinary(firstrelease.Binary(t)))
 	noError(s.t, s.node.Restart(ctx))
 	eventually(t, 3*time.Minute, "the first release connects", func() error {
-		if out, err := h.ask("kubectl", "get", "site", reconciledName, "-o", "jsonpath={.status.capability}"); err != nil || out != "" && out != "0" {
+		if out, err := h.ask("kubectl", "get", "site", reconciledName, "-o", "jsonpath={.status.capability}"); err != nil || (out != "" && out != "0") {
 			return fmt.Errorf("capability %q: %w", out, err)
 		}
 		return nil

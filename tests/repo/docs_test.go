@@ -131,7 +131,7 @@ func docsProblems(names []string, read func(string) string) []string {
 	}
 	for _, name := range slices.Sorted(maps.Keys(pages)) {
 		inManual := within(name, "docs")
-		limited := inManual && !within(name, "docs/reference") || path.Dir(name) == "."
+		limited := (inManual && !within(name, "docs/reference")) || path.Dir(name) == "."
 		if words := pages[name].words; limited && words >= maxPageWords {
 			problems = append(problems, fmt.Sprintf("%s has %d words: split it into pages below %d", name, words, maxPageWords))
 		}

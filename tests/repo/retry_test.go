@@ -89,7 +89,7 @@ var powerOfTwo = regexp.MustCompile(`\b1 << \D|math\.Pow\(2,`)
 func doubles(e ast.Expr, name string) bool {
 	for n := range ast.Preorder(e) {
 		if b, ok := n.(*ast.BinaryExpr); ok && b.Op == token.MUL {
-			if x, y := lastName(b.X), lastName(b.Y); x == "2" && y == name || x == name && y == "2" {
+			if x, y := lastName(b.X), lastName(b.Y); (x == "2" && y == name) || (x == name && y == "2") {
 				return true
 			}
 		}

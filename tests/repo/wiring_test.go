@@ -32,7 +32,7 @@ func TestWiringPackagesImportNoLogic(t *testing.T) {
 		seen[f.dir()] = true
 		for _, imported := range f.imports {
 			library := strings.Contains(imported, ".") && !within(imported, module)
-			if withinAny(imported, logic) || library && !withinAny(imported, slices.Concat(clients, allowed)) {
+			if withinAny(imported, logic) || (library && !withinAny(imported, slices.Concat(clients, allowed))) {
 				t.Errorf("%s imports %s: move the code that needs it to %s/internal", f.name, imported, f.dir())
 			}
 		}

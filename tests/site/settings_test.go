@@ -319,7 +319,7 @@ func (s settledSite) wantLANRefused(t *testing.T, n *lab.Node) {
 			addrs, err := resolver.LookupHost(t.Context(), name)
 			// The kernel limits the rate of ICMP errors, so a closed UDP port can also look like a timeout.
 			silent := err != nil && server == n.Address() && strings.Contains(err.Error(), "i/o timeout")
-			if err == nil || !silent && !strings.Contains(err.Error(), want) {
+			if err == nil || (!silent && !strings.Contains(err.Error(), want)) {
 				t.Errorf("the LAN asks %s for %s: %v, %v", server, name, addrs, err)
 			}
 		}

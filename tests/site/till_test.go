@@ -246,7 +246,7 @@ func (c till) round(ctx context.Context, nodes, orders []*lab.Node) error {
 // requests miss it in 3 of 1,000 rounds.
 func (c till) pages(ctx context.Context, at netip.AddrPort, app string, nodes []*lab.Node) error {
 	want, seen := hostnames(nodes), map[string]bool{}
-	for i := 0; i < 20 || len(seen) < len(want) && i < 100; i++ {
+	for i := 0; i < 20 || (len(seen) < len(want) && i < 100); i++ {
 		node, err := c.page(ctx, at, app)
 		if err != nil {
 			return err

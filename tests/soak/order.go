@@ -30,7 +30,7 @@ func (r row) after(before row) row {
 func (t table) order(units []unit, commit string, fresh freshness) []unit {
 	rank := func(u unit) int {
 		switch r := t[u.name]; {
-		case r.result == failed || r.hasFailed() && r.commit != commit:
+		case r.result == failed || (r.hasFailed() && r.commit != commit):
 			return 0
 		case r.hasFailed(): // a third run of the same code would take the start of every slice, and show nothing new
 			return 3
@@ -46,7 +46,7 @@ func (t table) order(units []unit, commit string, fresh freshness) []unit {
 
 // estimate prefers the duration of the last pass to the declared one.
 func (t table) estimate(u unit) time.Duration {
-	if r := t[u.name]; r.result == passed || r.result == flaky && r.shortenedBy == "" {
+	if r := t[u.name]; r.result == passed || (r.result == flaky && r.shortenedBy == "") {
 		return r.took
 	}
 	return u.takes

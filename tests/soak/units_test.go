@@ -17,7 +17,7 @@ func TestTiersFitTheirBudgets(t *testing.T) {
 	tests, err := declaredTests(os.DirFS(root))
 	checktest.NoError(t, err)
 	for tier, budget := range map[string]time.Duration{"smoke": 16 * time.Minute, "ci": 24 * time.Minute} {
-		missing := func(need string) bool { return tier == "smoke" || need != "Browser" && need != "OpenAPI" }
+		missing := func(need string) bool { return tier == "smoke" || (need != "Browser" && need != "OpenAPI") }
 		var sum time.Duration
 		for _, u := range checktest.Must(named(tests, []string{tier})) {
 			sum += u.takes
@@ -41,7 +41,7 @@ func TestUnitsAreShortAndCanBeProvidedFor(t *testing.T) {
 	checktest.NoError(t, err)
 	peers, seen := string(checktest.Must(os.ReadFile(root+"/scripts/peers"))), map[string]bool{}
 	for _, u := range units {
-		if u.takes > 40*time.Minute || u.takes > 20*time.Minute && !slices.Contains(u.needs, "VM") {
+		if u.takes > 40*time.Minute || (u.takes > 20*time.Minute && !slices.Contains(u.needs, "VM")) {
 			t.Errorf("%s takes %s: split it into units of 20 minutes, or 40 in a VM", u.name, u.takes)
 		}
 		for _, need := range u.needs {
@@ -75,7 +75,7 @@ func TestEverySystemTestDeclaresItsTier(t *testing.T) {
 	} {
 		source := "package x\nfunc TestA(t *testing.T) {" + body + "}"
 		_, err := declaredTests(fstest.MapFS{"tests/site/a_test.go": {Data: []byte(source)}})
-		if (err == nil) != ok || !ok && !strings.Contains(err.Error(), "a_test.go:2") {
+		if (err == nil) != ok || (!ok && !strings.Contains(err.Error(), "a_test.go:2")) {
 			t.Errorf("%q: %v", body, err)
 		}
 	}

@@ -36,7 +36,7 @@ func (i Image) Pinned() string {
 // ImageDigest returns the digest under which the hub serves a pod spec's image, or "" if the hub does not serve it.
 func (b *Bundle) ImageDigest(reference string) Digest {
 	for _, image := range b.Images {
-		if reference == image.Pinned() || image.Listed && reference == image.Reference {
+		if reference == image.Pinned() || (image.Listed && reference == image.Reference) {
 			return image.Digest
 		}
 	}
@@ -49,7 +49,7 @@ func (b *Bundle) checkImages() error {
 	}
 	for _, image := range b.Images {
 		unresolved := image.Listed && image.Digest == ""
-		if image.Reference == "" || len(image.Reference) > MaxImageReference || !unresolved && !image.Digest.Valid() {
+		if image.Reference == "" || len(image.Reference) > MaxImageReference || (!unresolved && !image.Digest.Valid()) {
 			return fmt.Errorf("image %q with digest %q is not valid", clip(image.Reference), clip(string(image.Digest)))
 		}
 	}
@@ -80,7 +80,7 @@ func (u ImageUse) AlwaysPulls() bool {
 	}
 	name, _, digest := strings.Cut(u.Reference[strings.LastIndexByte(u.Reference, '/')+1:], "@")
 	_, tag, tagged := strings.Cut(name, ":")
-	return tag == "latest" || !tagged && !digest
+	return tag == "latest" || (!tagged && !digest)
 }
 
 // Pin writes an image with its digest into the object. The content of a digest cannot change, so a policy of Always

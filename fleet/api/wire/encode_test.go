@@ -38,7 +38,7 @@ func FuzzAppendDesiredEqualsMarshal(f *testing.F) {
 		}
 		want, wantErr := json.Marshal(d)
 		got, err := wire.AppendDesired([]byte("x"), d)
-		if (err != nil) != (wantErr != nil) || err == nil && !bytes.Equal(got[1:], want) {
+		if (err != nil) != (wantErr != nil) || (err == nil && !bytes.Equal(got[1:], want)) {
 			t.Fatalf("got %s (%v)\nwant %s (%v)", got, err, want, wantErr)
 		}
 		sealed, _ := wire.SealDesired(d, key)

@@ -46,7 +46,7 @@ func (h *History) check() error {
 	for i := range h.Events {
 		e := &h.Events[i]
 		e.Kind, e.Subject, e.Text, e.By = OneLine(clip(e.Kind)), OneLine(e.Subject), OneLine(e.Text), ""
-		if !ValidName(e.App) || e.Bundle != "" && !e.Bundle.Valid() {
+		if !ValidName(e.App) || (e.Bundle != "" && !e.Bundle.Valid()) {
 			e.App, e.Bundle = "", ""
 		}
 		if e.State != "" && e.State != CannotTrade && !e.State.Trades() {

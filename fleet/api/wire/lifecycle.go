@@ -55,7 +55,7 @@ type Hook struct {
 
 // Deletes reports whether the hook has a delete policy.
 func (h Hook) Deletes(p HookDeletePolicy) bool {
-	return slices.Contains(h.Delete, p) || len(h.Delete) == 0 && p == BeforeHookCreation
+	return slices.Contains(h.Delete, p) || (len(h.Delete) == 0 && p == BeforeHookCreation)
 }
 
 // HooksAt returns the hooks of one event, in the order of the list.

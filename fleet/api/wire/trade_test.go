@@ -18,7 +18,7 @@ func FuzzServerVerdict(f *testing.F) {
 			return
 		}
 		if strings.ContainsAny(v.Node+v.Trade.Cause, " ;`\n") || strings.Contains(v.Trade.Text+v.Trade.Remedy, "\n") ||
-			v.Trade.State.Words() == "unknown" && v.Trade.State != wire.TradeUnknown {
+			(v.Trade.State.Words() == "unknown" && v.Trade.State != wire.TradeUnknown) {
 			t.Errorf("accepted: %+v", v)
 		}
 	})

@@ -17,7 +17,7 @@ func (h *Hub) List(_ context.Context, sees func(map[string]string) bool) (alerta
 	for i := range h.sites {
 		s := Site(i, h.began)
 		key, a := h.alertOf(&s)
-		if key == "" || sees != nil && !sees(s.Labels) {
+		if key == "" || (sees != nil && !sees(s.Labels)) {
 			continue
 		}
 		if _, known := index[key]; !known {

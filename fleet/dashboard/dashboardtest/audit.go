@@ -30,7 +30,7 @@ func (h *Hub) Search(_ context.Context, q auditapi.Query) (auditapi.Page, error)
 	}
 	page := auditapi.Page{Events: []auditapi.Event{}}
 	for _, e := range all {
-		if q.Before != "" && e.ID >= q.Before || !q.Keep(&e) {
+		if (q.Before != "" && e.ID >= q.Before) || !q.Keep(&e) {
 			continue
 		}
 		if len(page.Events) == q.Limit {

@@ -41,7 +41,7 @@ func FuzzParseSettings(f *testing.F) {
 	f.Add([]byte(`{"token":atollhub1.secret}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s, err := agentpod.ParseSettings(data)
-		if err == nil && (s.Hub == "" || s.Site == "") || err != nil && strings.Contains(err.Error(), "atollhub1") {
+		if (err == nil && (s.Hub == "" || s.Site == "")) || (err != nil && strings.Contains(err.Error(), "atollhub1")) {
 			t.Errorf("%+v: %v", s, err)
 		}
 	})

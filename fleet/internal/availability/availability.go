@@ -147,7 +147,7 @@ func (r *Report) Add(site Site) {
 		if end := earlier(next.Time, until); end.After(from) {
 			// An outage goes on through a time that is unknown, such as the servers' start.
 			begins := holds.State == wire.CannotTrade && !down
-			down = holds.State == wire.CannotTrade || down && !holds.State.Trades()
+			down = holds.State == wire.CannotTrade || (down && !holds.State.Trades())
 			r.Total.count(number, holds, end.Sub(from), begins)
 			if name, ok := r.rowName(site, holds); ok {
 				if r.rows[name] == nil {

@@ -10,7 +10,7 @@ func FuzzParse(f *testing.F) {
 	_, refusal := parse(nil)
 	f.Fuzz(func(t *testing.T, out []byte) {
 		login, err := parse(out)
-		if hasSecret := login.Password+login.RefreshToken != ""; hasSecret == (err != nil) || err != nil && err.Error() != refusal.Error() {
+		if hasSecret := login.Password+login.RefreshToken != ""; hasSecret == (err != nil) || (err != nil && err.Error() != refusal.Error()) {
 			t.Errorf("%+v, %v", login, err)
 		}
 	})

@@ -192,7 +192,7 @@ func CheckURL(address string) error {
 	if err != nil || u.Host == "" {
 		return remedy.Wrap(errors.New("the address is not a URL"), "write it as https://host/path")
 	}
-	if _, hasPassword := u.User.Password(); hasPassword || u.User != nil && u.Scheme != "ssh" {
+	if _, hasPassword := u.User.Password(); hasPassword || (u.User != nil && u.Scheme != "ssh") {
 		return remedy.Wrap(fmt.Errorf("the address on %s contains a login", u.Host),
 			"remove the login from the repository, and configure credentials for the host instead")
 	}

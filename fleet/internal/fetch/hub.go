@@ -119,7 +119,7 @@ func (t hubTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		try = "renew Helm's or Docker's login for " + t.host + ", or remove it to use that of `atoll fleet login`"
 	}
 	response, err := t.next.RoundTrip(r)
-	if err != nil || response.StatusCode != http.StatusUnauthorized && response.StatusCode != http.StatusForbidden {
+	if err != nil || (response.StatusCode != http.StatusUnauthorized && response.StatusCode != http.StatusForbidden) {
 		return response, err
 	}
 	_ = response.Body.Close() // not read

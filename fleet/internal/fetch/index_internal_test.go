@@ -52,7 +52,7 @@ func FuzzIndex(f *testing.F) {
 	f.Fuzz(func(t *testing.T, index []byte, name, want string) {
 		entries, _ := indexEntries(index, name)
 		for _, e := range entries {
-			if got, err := pickVersion([]string{e.Version}, want); len(e.URLs) == 0 || err == nil && got != e.Version {
+			if got, err := pickVersion([]string{e.Version}, want); len(e.URLs) == 0 || (err == nil && got != e.Version) {
 				t.Errorf("entry %v gave version %q", e, got)
 			}
 		}

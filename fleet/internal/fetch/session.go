@@ -163,7 +163,7 @@ func (s *Session) IsFile(ctx context.Context, address string, ref lockfile.GitRe
 	_, isFile := pins.File(address)
 	_, isGit := pins.Commit(ref)
 	// The pin of a repository says nothing about the address of a release file on the same server.
-	if isFile || isGit && !looksLikeManifest(address) {
+	if isFile || (isGit && !looksLikeManifest(address)) {
 		return isFile, nil
 	}
 	if err := s.allowed(address, false); err != nil {

@@ -133,7 +133,7 @@ func OpenSSH(ctx context.Context, endpoint *transport.Endpoint, config *ssh.Clie
 		return response, nil
 	}
 	err = s.Refs.Decode(io.LimitReader(stdout, maxRefsBytes))
-	if errors.Is(err, packp.ErrEmptyAdvRefs) || err == nil && s.Refs.IsEmpty() {
+	if errors.Is(err, packp.ErrEmptyAdvRefs) || (err == nil && s.Refs.IsEmpty()) {
 		err = transport.ErrEmptyRemoteRepository
 	}
 	if err != nil {

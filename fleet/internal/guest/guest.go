@@ -173,7 +173,7 @@ func (m *Map) text(key, text string) string {
 				return name
 			}
 		}
-		if i == 0 || !m.Names[labels[i]] || labels[i-1] == "kubernetes" && labels[i] == "default" {
+		if i == 0 || !m.Names[labels[i]] || (labels[i-1] == "kubernetes" && labels[i] == "default") {
 			return name
 		}
 		labels[i] = m.Namespace(labels[i])

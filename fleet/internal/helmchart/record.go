@@ -57,7 +57,7 @@ func (r Record) match(calls []Generated) []int {
 // interchangeable lets a password survive a chart's change from one kind of random text to another.
 func interchangeable(a, b string) bool {
 	text := func(name string) bool { return name != "now" && slices.Contains(independent(), name) }
-	return a == b || text(a) && text(b)
+	return a == b || (text(a) && text(b))
 }
 
 // similarity is the share of two values' fields that they have in common. Where both are in Secrets, only those count.
@@ -79,7 +79,7 @@ func similarity(a, b []string) float64 {
 
 // answers reports whether a recorded value is still right for a call.
 func (g Generated) answers(c call, now time.Time) bool {
-	return slices.Contains(independent(), c.name) || g.Args == argsDigest(c) && !g.expiring(now)
+	return slices.Contains(independent(), c.name) || (g.Args == argsDigest(c) && !g.expiring(now))
 }
 
 // expiring reports whether the value is a certificate in the last fifth of its life, or one made by a clock that was far

@@ -79,7 +79,7 @@ func items(d Document) []Document {
 		Items []json.RawMessage
 	}
 	if !bytes.Contains(d.JSON, []byte(`List"`)) || json.Unmarshal(d.JSON, &list) != nil ||
-		list.Kind != "List" && (list.Items == nil || !strings.HasSuffix(list.Kind, "List")) {
+		(list.Kind != "List" && (list.Items == nil || !strings.HasSuffix(list.Kind, "List"))) {
 		return []Document{d}
 	}
 	all := make([]Document, len(list.Items))

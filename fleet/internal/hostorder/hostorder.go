@@ -36,7 +36,7 @@ func Unheard(u *api.SiteHostUpdate) bool {
 
 // WithProgress returns u after a site's report. Both may be nil. u is shared, and is not changed.
 func WithProgress(u *api.SiteHostUpdate, p *wire.HostProgress, now time.Time) *api.SiteHostUpdate {
-	if u == nil || p == nil || p.ID != u.ID || hosts.Final(u.State) || p.State == u.State && p.Text == u.Message {
+	if u == nil || p == nil || p.ID != u.ID || hosts.Final(u.State) || (p.State == u.State && p.Text == u.Message) {
 		return u
 	}
 	next := *u

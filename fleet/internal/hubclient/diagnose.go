@@ -29,7 +29,7 @@ func (c *Client) Diagnose(ctx context.Context, site string, r diagnose.Request) 
 	if refused := new(diagnose.RefusedError); errors.As(err, &refused) {
 		// An older site passes the request on to its API server, which knows no such path.
 		unknownPath := strings.Contains(refused.Message, "cannot post path") ||
-			refused.Status == http.StatusNotFound && !strings.Contains(refused.Message, "/sites/")
+			(refused.Status == http.StatusNotFound && !strings.Contains(refused.Message, "/sites/"))
 		switch {
 		case unknownPath:
 			err, try = errors.New("its version of atoll has no diagnosis"), "upgrade the site"

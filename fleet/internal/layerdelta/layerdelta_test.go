@@ -198,7 +198,7 @@ func FuzzApply(f *testing.F) {
 	f.Add(makeDelta(f, base, base), uint16(len(base)))
 	f.Fuzz(func(t *testing.T, delta []byte, size uint16) {
 		got, err := apply(t, base, delta, int(size))
-		if len(got) > int(size) || err == nil && len(got) != int(size) {
+		if len(got) > int(size) || (err == nil && len(got) != int(size)) {
 			t.Errorf("%d bytes instead of %d", len(got), size)
 		}
 		if err != nil && !errors.Is(err, layerdelta.ErrCorrupt) && !errors.Is(err, versioned.ErrNewer) {

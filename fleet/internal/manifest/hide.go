@@ -31,7 +31,7 @@ func replaceSecrets(object wire.Manifest, with func(secretValue) any) wire.Manif
 	walk = func(path string, node any) any {
 		text, _ := node.(string)
 		inData := strings.HasPrefix(path, "/data/") || strings.HasPrefix(path, "/stringData/")
-		if isSecret && inData || encrypted && secrets.IsCipher(text) {
+		if (isSecret && inData) || (encrypted && secrets.IsCipher(text)) {
 			return with(secretValue{path, node})
 		}
 		switch node := node.(type) {
@@ -76,7 +76,7 @@ func Hide(object wire.Manifest) (hidden wire.Manifest, count int) {
 		case strings.HasSuffix(cipher, "type:int]"), strings.HasSuffix(cipher, "type:float]"):
 			return 1
 		}
-		if isSecret(object) && strings.HasPrefix(v.path, "/data/") || strings.HasPrefix(v.path, "/binaryData/") {
+		if (isSecret(object) && strings.HasPrefix(v.path, "/data/")) || strings.HasPrefix(v.path, "/binaryData/") {
 			return base64.StdEncoding.EncodeToString([]byte(text))
 		}
 		return text

@@ -25,7 +25,7 @@ func Apps(w *api.Window, fleet *repo.Fleet, teamsLoaded bool) (warnings []string
 		known = append(known, window.AppName(team.Name, "*"))
 	}
 	for _, name := range slices.Concat(rule.Apps, rule.ExceptApps) {
-		if slices.Contains(known, name) || !teamsLoaded && slices.Contains(known, window.Wildcard(name)) {
+		if slices.Contains(known, name) || (!teamsLoaded && slices.Contains(known, window.Wildcard(name))) {
 			continue
 		}
 		try := "correct the name; a team's app is written TEAM/APP"

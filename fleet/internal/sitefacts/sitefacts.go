@@ -17,7 +17,7 @@ func Busy(site *api.Site) operation.Facts {
 	if t := st.Trade; t.Current() && t.State == wire.CannotTrade {
 		f[operation.CannotTrade] = "cannot trade: " + t.Text
 	}
-	if u := st.HostUpdate; u != nil && (u.State == hosts.Updating || !u.Withdrawn && !hosts.Final(u.State)) {
+	if u := st.HostUpdate; u != nil && (u.State == hosts.Updating || (!u.Withdrawn && !hosts.Final(u.State))) {
 		f[operation.HostUpdate] = "is updating its hosts"
 	}
 	otherVersion := func(n api.SiteNode) bool { return n.Role == "server" && n.Atoll != "" && n.Atoll != st.Agent }

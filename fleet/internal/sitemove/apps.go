@@ -129,7 +129,7 @@ func Compare(have, offered []App) (changes []Change) {
 func Refusal(changes []Change, allowed []string) error {
 	var reasons []string
 	for _, c := range changes {
-		if c.Kind == Broken || c.Kind != Added && !slices.Contains(allowed, c.App) {
+		if c.Kind == Broken || (c.Kind != Added && !slices.Contains(allowed, c.App)) {
 			reasons = append(reasons, fmt.Sprintf("app %s would be %s: %s", c.App, c.Kind, c.Why))
 		}
 	}

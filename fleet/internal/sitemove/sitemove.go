@@ -86,7 +86,7 @@ func Decode(data []byte) (r Request, err error) {
 	if err := wire.Unmarshal(data, &r); err != nil {
 		return r, fmt.Errorf("read the request: %w", err)
 	}
-	if !wire.ValidName(r.Site) || r.Step != Ask && r.Step != Arrive && r.Step != Take {
+	if !wire.ValidName(r.Site) || (r.Step != Ask && r.Step != Arrive && r.Step != Take) {
 		return r, errors.New("the request names no site, or an unknown step")
 	}
 	if a := r.Assigned; a.Generation < 0 || a.Generation > maxCounter || a.IssuedAt.Unix() > maxCounter {

@@ -42,7 +42,7 @@ func TestRefusal(t *testing.T) {
 		"broken, and allowed":   {have: plain, offered: []sitemove.App{{Name: "till", Problem: "no key"}}, allowed: []string{"till"}, want: "no key"},
 	} {
 		err := sitemove.Refusal(sitemove.Compare(row.have, row.offered), row.allowed)
-		if (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+		if (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 			t.Errorf("%s: got %v, want %q", name, err, row.want)
 		}
 	}

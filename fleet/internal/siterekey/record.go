@@ -197,7 +197,7 @@ func (r *Record) Place(o Order, nodes []string) error {
 			last.Code = o.Code
 		}
 		rejoined := slices.ContainsFunc(o.Without, r.knows)
-		if r.Open() || !rejoined && last.Reason == o.Reason && o.Ordered.Sub(last.Accepted) < repeatWithin {
+		if r.Open() || (!rejoined && last.Reason == o.Reason && o.Ordered.Sub(last.Accepted) < repeatWithin) {
 			return nil
 		}
 	}

@@ -91,7 +91,7 @@ func (r Rules) variablesIn(texts []string) (variables []string, foreign bool) {
 	for _, s := range texts {
 		scan(s, func(_ int, ref Reference) {
 			known := ref.Closed && (slices.Contains(r.Declared, ref.Name) || slices.Contains(builtin, ref.Name))
-			foreign = foreign || !ref.Escaped && !known
+			foreign = foreign || (!ref.Escaped && !known)
 		})
 	}
 	if foreign {
@@ -115,7 +115,7 @@ func escape(s string, variables []string, foreign bool) string {
 	var out strings.Builder
 	done := 0
 	scan(s, func(at int, r Reference) {
-		if r.Closed && slices.Contains(variables, r.Name) || r.Escaped && !foreign {
+		if (r.Closed && slices.Contains(variables, r.Name)) || (r.Escaped && !foreign) {
 			return
 		}
 		out.WriteString(s[done:at] + "$")

@@ -24,7 +24,7 @@ func KeepImages(wanted, live *unstructured.Unstructured, pinned []wire.Image) {
 	var kept []string
 	for _, use := range wire.ImagesOf(wanted.Object) {
 		pin := slices.IndexFunc(pinned, func(i wire.Image) bool { return i.Pinned() == use.Reference && i.Reference != use.Reference })
-		if pin < 0 || use.Volume || !first && !slices.Contains(recorded, use.Reference) {
+		if pin < 0 || use.Volume || (!first && !slices.Contains(recorded, use.Reference)) {
 			continue
 		}
 		container := containerOf(use)

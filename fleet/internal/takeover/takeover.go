@@ -40,7 +40,7 @@ func Tools() []Tool {
 // IsTool reports whether a field manager is one of Tools.
 func IsTool(manager string) bool {
 	return slices.ContainsFunc(Tools(), func(t Tool) bool {
-		return manager == t.Name || !t.Exact && strings.HasPrefix(manager, t.Name)
+		return manager == t.Name || (!t.Exact && strings.HasPrefix(manager, t.Name))
 	})
 }
 

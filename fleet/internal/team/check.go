@@ -57,7 +57,7 @@ func checkRules(rules []rule, o *unstructured.Unstructured) (problems []Problem)
 	kind := o.GetKind()
 	serviceType, _, _ := unstructured.NestedString(o.Object, "spec", "type")
 	for _, r := range rules {
-		if !r.covers(kind) || r.serviceType != "" && r.serviceType != serviceType {
+		if !r.covers(kind) || (r.serviceType != "" && r.serviceType != serviceType) {
 			continue
 		}
 		if r.ownNamespace {
@@ -123,7 +123,7 @@ func (r rule) violations(node any, done, rest []string) (found [][]string) {
 	case r.keys != "":
 		for _, key := range slices.Sorted(maps.Keys(fields)) {
 			selected := matches(r.keys, key) && (r.except == "" || !matches(r.except, key))
-			if selected && (r.allow == "" || !open(fields[key]) && !r.accepts(fields[key])) {
+			if selected && (r.allow == "" || (!open(fields[key]) && !r.accepts(fields[key]))) {
 				found = append(found, below(key))
 			}
 		}

@@ -16,7 +16,7 @@ import (
 func Grantable(group string) bool {
 	within := func(domain string) bool { return strings.HasSuffix("."+group, "."+domain) }
 	return group == "autoscaling.k8s.io" || // the VerticalPodAutoscaler is an ordinary operator
-		strings.Contains(group, ".") && !slices.ContainsFunc([]string{"k8s.io", "multicluster.x-k8s.io", "atoll.dev"}, within)
+		(strings.Contains(group, ".") && !slices.ContainsFunc([]string{"k8s.io", "multicluster.x-k8s.io", "atoll.dev"}, within))
 }
 
 // MayUse reports whether a team may have objects of a kind. A grant names a resource, which only the kind's definition

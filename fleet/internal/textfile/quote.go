@@ -11,7 +11,7 @@ func QuoteText(n *yaml.Node) (changed bool) {
 			continue
 		}
 		isKey := n.Kind == yaml.MappingNode && i%2 == 0
-		if tag := child.ShortTag(); tag == "!!timestamp" || isKey && tag != "!!str" && tag != "!!merge" {
+		if tag := child.ShortTag(); tag == "!!timestamp" || (isKey && tag != "!!str" && tag != "!!merge") {
 			child.Tag, child.Style, changed = "!!str", yaml.DoubleQuotedStyle, true
 		}
 	}

@@ -21,7 +21,7 @@ const byteOrderMark = "\ufeff"
 // another encoding than UTF-8 or marked UTF-16 is returned unchanged, for Check to explain.
 func Decode(data []byte) []byte {
 	data = fromUTF16(data)
-	if !bytes.Contains(data, []byte("\r")) && !bytes.Contains(data, []byte(byteOrderMark)) || !isText(data) {
+	if (!bytes.Contains(data, []byte("\r")) && !bytes.Contains(data, []byte(byteOrderMark))) || !isText(data) {
 		return data
 	}
 	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))

@@ -24,8 +24,8 @@ func TestDecodeAndCheck(t *testing.T) {
 	} {
 		text := textfile.Decode([]byte(row.data))
 		p := textfile.Check(text)
-		if row.problem == "" && (p != nil || string(text) != row.text) ||
-			row.problem != "" && (p == nil || !strings.Contains(p.Text, row.problem) || string(text) != row.data) {
+		if (row.problem == "" && (p != nil || string(text) != row.text)) ||
+			(row.problem != "" && (p == nil || !strings.Contains(p.Text, row.problem) || string(text) != row.data)) {
 			t.Errorf("%s: %q, %+v", name, text, p)
 		}
 	}

@@ -40,7 +40,7 @@ func (s *Snapshot) SeeSearch(out map[string]TakenBack, release string, now time.
 	next := map[string]OutState{}
 	for app, o := range out {
 		is := s.Apps[app]
-		next[app] = OutState{is.Wanted, is.Key, o.To, is.State == wire.StateRolledBack || same(app) && s.Out[app].Final}
+		next[app] = OutState{is.Wanted, is.Key, o.To, is.State == wire.StateRolledBack || (same(app) && s.Out[app].Final)}
 	}
 	for _, app := range missing(s.Out, next) {
 		if same(app) && !s.Out[app].Final {

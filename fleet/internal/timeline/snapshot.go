@@ -31,7 +31,7 @@ type NodeState struct {
 
 // SeeVerdict ignores the verdict's text, which may count minutes or bytes.
 func (s *Snapshot) SeeVerdict(t wire.Trade, now time.Time) []wire.Event {
-	if t.State == "" || t.State == s.Verdict.State && t.Cause == s.Verdict.Subject {
+	if t.State == "" || (t.State == s.Verdict.State && t.Cause == s.Verdict.Subject) {
 		return nil
 	}
 	s.Verdict = VerdictEvent(t, now)
@@ -82,7 +82,7 @@ func (s *Snapshot) SeeDevices(devices []wire.Device, now time.Time) (events []wi
 	for _, d := range devices {
 		was := s.Alarms[d.Name]
 		// A device without a reading has not ended its alarm.
-		if d.Alarm != "" || was && (d.State == wire.DeviceStarting || d.Problem != "") {
+		if d.Alarm != "" || (was && (d.State == wire.DeviceStarting || d.Problem != "")) {
 			next[d.Name] = true
 		}
 		if next[d.Name] != was {

@@ -53,7 +53,7 @@ func WhileOffline(before, after *api.SiteStatus, stopping bool, now time.Time) [
 	was, is := before.Trade, after.Trade
 	var events []wire.Event
 	silent := was != nil && was.Server != "" && !before.Verdict(now).Current()
-	if silent && before.Phase == api.PhaseAway && (after.Phase != api.PhaseAway || is != nil && !is.HeardAt.Equal(was.HeardAt)) {
+	if silent && before.Phase == api.PhaseAway && (after.Phase != api.PhaseAway || (is != nil && !is.HeardAt.Equal(was.HeardAt))) {
 		events = append(events, VerdictEvent(offline, was.HeardAt.Add(api.ServerVerdictLasts)))
 	}
 	if after.Phase == api.PhaseAway && is != nil && is.Server != "" && after.Verdict(now).Current() && (silent || !sameVerdict(was, is)) {

@@ -45,7 +45,7 @@ func (w *Watch) Run(ctx context.Context, ask func(context.Context) wire.Trade, e
 func (w *Watch) Unsent() *wire.Trade {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.now.State == "" || reflect.DeepEqual(w.now, w.sent) || sameCause(w.now, w.sent) && time.Since(w.sentAt) < rewordEvery {
+	if w.now.State == "" || reflect.DeepEqual(w.now, w.sent) || (sameCause(w.now, w.sent) && time.Since(w.sentAt) < rewordEvery) {
 		return nil
 	}
 	return new(w.now)

@@ -84,7 +84,7 @@ func checkApps(w wire.Window) error {
 	}
 	for _, name := range slices.Concat(w.Apps, w.ExceptApps) {
 		first, app, ofTeam := strings.Cut(name, "/")
-		if !wire.ValidName(first) || ofTeam && app != "*" && !wire.ValidName(app) {
+		if !wire.ValidName(first) || (ofTeam && app != "*" && !wire.ValidName(app)) {
 			return fmt.Errorf("%.130q is not the name of an app: write APP, TEAM/APP or TEAM/*, in lower case", name)
 		}
 	}

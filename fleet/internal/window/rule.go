@@ -77,7 +77,7 @@ func (r *rule) covers(wall int64) bool {
 	if r.from < r.to {
 		return r.from <= second && second < r.to && r.beginsOn(date)
 	}
-	return second >= r.from && r.beginsOn(date) || second < r.to && r.beginsOn(date-1)
+	return (second >= r.from && r.beginsOn(date)) || (second < r.to && r.beginsOn(date-1))
 }
 
 func (r *rule) beginsOn(date int64) bool {

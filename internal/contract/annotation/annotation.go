@@ -115,7 +115,7 @@ func Parse(annotations map[string]string) (Options, []Finding) {
 				findings = append(findings, f)
 			}
 		}
-		options.Canary = options.Canary || key == nginx+"canary" && isTrue(first)
+		options.Canary = options.Canary || (key == nginx+"canary" && isTrue(first))
 	}
 	findings = append(findings, options.settleOverflow(groups)...)
 	findings = append(findings, options.ClientCert.incomplete(groups)...)

@@ -50,7 +50,7 @@ func clientCertEntries() []entry {
 		}},
 		{authTLS + "match-cn", essential, func(o *Options, v string) error {
 			_, err := regexp.Compile(v)
-			if err != nil || v != "" && !strings.HasPrefix(v, "CN=") {
+			if err != nil || (v != "" && !strings.HasPrefix(v, "CN=")) {
 				return errors.New("an RE2 expression that starts with CN=")
 			}
 			o.ClientCert.Subject = v

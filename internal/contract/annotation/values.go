@@ -162,8 +162,8 @@ func location(to *Redirect, value string) error {
 	}
 	base, keep := strings.CutSuffix(value, "$request_uri")
 	u, err := url.Parse(base)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || !authorityPattern.MatchString(u.Host) ||
-		strings.ContainsAny(base, "$ ") || keep && base != u.Scheme+"://"+u.Host {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || !authorityPattern.MatchString(u.Host) ||
+		strings.ContainsAny(base, "$ ") || (keep && base != u.Scheme+"://"+u.Host) {
 		return errors.New("an http or https URL; the only variable is $request_uri, directly after the host")
 	}
 	to.URL, to.KeepURI = base, keep

@@ -93,7 +93,7 @@ func hubProblem(response *http.Response) error {
 	if p.Remedy != "" {
 		err = remedy.Wrap(err, "%s", oneLine(p.Remedy))
 	}
-	if response.StatusCode/100 == 4 && response.StatusCode != http.StatusRequestTimeout || response.StatusCode == http.StatusInsufficientStorage {
+	if (response.StatusCode/100 == 4 && response.StatusCode != http.StatusRequestTimeout) || response.StatusCode == http.StatusInsufficientStorage {
 		return Refused(err)
 	}
 	return err

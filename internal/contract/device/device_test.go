@@ -56,7 +56,7 @@ func TestRaw(t *testing.T) {
 		{`mqtt: {commandTopic: set}`, `21.5`, "21.5"},
 	} {
 		raw, problem := parse[device.Property](t, "{name: p, writable: true, "+row.property+"}").Raw(parse[device.Number](t, row.desired))
-		if problem != nil && !strings.Contains(problem.Text, row.want) || problem == nil && device.Format(raw) != row.want {
+		if (problem != nil && !strings.Contains(problem.Text, row.want)) || (problem == nil && device.Format(raw) != row.want) {
 			t.Errorf("%s for %s: got %v, %v; want %s", row.desired, row.property, raw, problem, row.want)
 		}
 	}
@@ -68,7 +68,7 @@ func wantProblem(t *testing.T, input string, problems []device.Problem, want str
 	for _, p := range problems {
 		got += fmt.Sprintf("%s: %s\n", strings.Join(p.Path, "."), p.Text)
 	}
-	if !strings.Contains(got, want) || want == "" && got != "" {
+	if !strings.Contains(got, want) || (want == "" && got != "") {
 		t.Errorf("%s: got %q, want %q", input, got, want)
 	}
 }

@@ -53,7 +53,7 @@ func (p Property) Scale() *big.Rat {
 func (p Property) Numeric() bool {
 	_, scale := p.protocol()
 	return p.Limit != nil || p.Writable || p.Bit != nil || p.Minimum+p.Maximum+p.Offset != "" ||
-		len(p.ErrorValues)+len(p.States) > 0 || scale != "" && Outside(p.Scale(), "1", "1")
+		len(p.ErrorValues)+len(p.States) > 0 || (scale != "" && Outside(p.Scale(), "1", "1"))
 }
 
 // StateText returns the first word for a number of the device, or "".
@@ -69,7 +69,7 @@ func (p Property) StateText(raw *big.Rat) string {
 // Outside reports whether a value is below low or above high. A bound may be absent.
 func Outside(value *big.Rat, low, high Number) bool {
 	l, h := low.Rat(), high.Rat()
-	return l != nil && value.Cmp(l) < 0 || h != nil && value.Cmp(h) > 0
+	return (l != nil && value.Cmp(l) < 0) || (h != nil && value.Cmp(h) > 0)
 }
 
 // Raw returns the number to send for a desired value, or why the value must not be sent. Every write passes here.

@@ -58,7 +58,7 @@ func (ps *problems) checkReach(p Property, l Limit, path ...string) {
 	if p.Modbus == nil || p.Scale().Sign() < 0 || p.Offset != "" {
 		return
 	}
-	if _, signed, _ := p.Modbus.Layout(); !signed && (below != nil && below.Sign() <= 0 || above != nil && above.Sign() < 0) {
+	if _, signed, _ := p.Modbus.Layout(); !signed && ((below != nil && below.Sign() <= 0) || (above != nil && above.Sign() < 0)) {
 		ps.add("the limit needs negative readings, which an unsigned register does not have", "set a signed type, such as int16", path...)
 	}
 }
@@ -144,7 +144,7 @@ func (ps *problems) checkRegister(r Register, writable bool, path ...string) {
 		ps.add("a string cannot be written, and has no word order", "remove writable and wordOrder", path...)
 	case r.Block != nil && (r.Address() < r.Block.Start || int(r.Address()-r.Block.Start)+words > int(r.Block.Count)):
 		ps.add("the value lies outside the block", "correct start or count", append(path, "block")...)
-	case r.Block != nil && (!r.IsBit() && r.Block.Count > 125 || int(r.Block.Start)+int(r.Block.Count) > 1<<16):
+	case r.Block != nil && ((!r.IsBit() && r.Block.Count > 125) || int(r.Block.Start)+int(r.Block.Count) > 1<<16):
 		ps.add("a block has at most 125 registers, and ends by address 65535", "lower count", append(path, "block")...)
 	case int(r.Address())+words > 1<<16:
 		ps.add("the value ends beyond register 65535", "check the address", path...)

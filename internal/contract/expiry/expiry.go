@@ -74,9 +74,9 @@ func (s Source) Chain(chain []*x509.Certificate, renewed bool, now time.Time) []
 // if the CA expired so long ago that nothing can still depend on it.
 func (s Source) Bundle(cas []*x509.Certificate, now time.Time) []Certificate {
 	return s.Chain(slices.DeleteFunc(slices.Clone(cas), func(ca *x509.Certificate) bool {
-		return now.Sub(ca.NotAfter) > Margin || ca.NotAfter.Sub(now) < Margin && slices.ContainsFunc(cas, func(next *x509.Certificate) bool {
+		return now.Sub(ca.NotAfter) > Margin || (ca.NotAfter.Sub(now) < Margin && slices.ContainsFunc(cas, func(next *x509.Certificate) bool {
 			return bytes.Equal(next.RawSubject, ca.RawSubject) && next.NotAfter.After(ca.NotAfter)
-		})
+		}))
 	}), false, now)
 }
 
@@ -84,7 +84,7 @@ func (s Source) Bundle(cas []*x509.Certificate, now time.Time) []Certificate {
 // fifth. Nobody replaces a certificate by hand every week, and public CAs issue for 90 days or less through ACME.
 func margin(c *x509.Certificate, renewed bool) time.Duration {
 	life := c.NotAfter.Sub(c.NotBefore)
-	if renewed || life <= 7*day || life <= 91*day && public(c) {
+	if renewed || life <= 7*day || (life <= 91*day && public(c)) {
 		return min(Margin, life/6)
 	}
 	return Margin

@@ -34,7 +34,7 @@ func TeamsIn(namespaces listers.NamespaceLister) Teams {
 // kubectl, because the platform's apps may have objects in a team's namespace.
 func (t Teams) Own(o metav1.Object) bool {
 	labels := o.GetLabels()
-	return labels[TeamLabel] != "" || labels[AppLabel] == "" && t != nil && t(o.GetNamespace()) != ""
+	return labels[TeamLabel] != "" || (labels[AppLabel] == "" && t != nil && t(o.GetNamespace()) != "")
 }
 
 // Compare sorts the platform's objects before those of teams.

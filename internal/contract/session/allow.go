@@ -78,7 +78,7 @@ func parseRule(entry string) (r targetRule, err error) {
 
 // Allows reports whether shells, reboots or recoveries are allowed, or any tunnel.
 func (a AllowList) Allows(kind Kind) bool {
-	return slices.ContainsFunc(a.kinds, func(k Kind) bool { return k.Includes(kind) }) || kind == Tunnel && len(a.targets) > 0
+	return slices.ContainsFunc(a.kinds, func(k Kind) bool { return k.Includes(kind) }) || (kind == Tunnel && len(a.targets) > 0)
 }
 
 // AllowsTarget reports whether a tunnel to host may connect to addr, which is host itself or one of its addresses.
@@ -90,8 +90,8 @@ func (a AllowList) AllowsTarget(host string, addr netip.Addr, port uint16) bool 
 	if addr.IsUnspecified() { // which Linux connects to loopback
 		return false
 	}
-	byName := addr.IsGlobalUnicast() || host == "localhost" && addr.IsLoopback()
-	return byName && a.Names(host, port) || slices.ContainsFunc(a.targets, func(r targetRule) bool {
+	byName := addr.IsGlobalUnicast() || (host == "localhost" && addr.IsLoopback())
+	return (byName && a.Names(host, port)) || slices.ContainsFunc(a.targets, func(r targetRule) bool {
 		return r.hasPort(port) && r.network.Contains(addr)
 	})
 }
@@ -100,7 +100,7 @@ func (a AllowList) AllowsTarget(host string, addr netip.Addr, port uint16) bool 
 func (a AllowList) Names(host string, port uint16) bool {
 	return slices.ContainsFunc(a.targets, func(r targetRule) bool {
 		domain, isWildcard := strings.CutPrefix(r.name, "*")
-		return r.hasPort(port) && (r.name == host || isWildcard && strings.HasSuffix(host, domain))
+		return r.hasPort(port) && (r.name == host || (isWildcard && strings.HasSuffix(host, domain)))
 	})
 }
 

@@ -56,7 +56,7 @@ func ReadMessage(r io.Reader) (Message, error) {
 		return Message{}, err
 	}
 	kind, size := Type(header[0]), binary.BigEndian.Uint16(header[1:])
-	if size > MaxDataBytes || kind == Exit && size != 1 {
+	if size > MaxDataBytes || (kind == Exit && size != 1) {
 		return Message{}, fmt.Errorf("a message of type %q cannot have %d bytes", kind, size)
 	}
 	m := Message{kind, make([]byte, size)}

@@ -44,7 +44,7 @@ func (k Kind) Role() string {
 }
 
 // Includes reports whether a right to this kind gives the other one too. Root in a shell can run a recovery anyway.
-func (k Kind) Includes(other Kind) bool { return k == other || k == Shell && other == Recover }
+func (k Kind) Includes(other Kind) bool { return k == other || (k == Shell && other == Recover) }
 
 // Limits of a request.
 const (
@@ -143,7 +143,7 @@ func (r Request) Check() error {
 // SplitNode splits SITE/NODE. node is empty for a plain SITE.
 func SplitNode(text string) (site, node string, err error) {
 	site, node, hasNode := strings.Cut(text, "/")
-	if !hostName.MatchString(site) || hasNode && !hostName.MatchString(node) {
+	if !hostName.MatchString(site) || (hasNode && !hostName.MatchString(node)) {
 		return "", "", remedy.Wrap(fmt.Errorf("%.80q does not name a site or a node", text), "write SITE/NODE in lower case, such as store-0421/n2")
 	}
 	return site, node, nil
@@ -154,7 +154,7 @@ func SplitTarget(target string) (host string, port uint16, err error) {
 	host, portText, err := net.SplitHostPort(target)
 	host = strings.TrimSuffix(strings.ToLower(host), ".")
 	number, portErr := strconv.ParseUint(portText, 10, 16)
-	if err != nil || portErr != nil || number == 0 || net.ParseIP(host) == nil && !hostName.MatchString(host) {
+	if err != nil || portErr != nil || number == 0 || (net.ParseIP(host) == nil && !hostName.MatchString(host)) {
 		return "", 0, remedy.Wrap(fmt.Errorf("%.80q is not a target", target), "write HOST:PORT, such as 192.168.1.50:80 or db.shop.svc:5432")
 	}
 	return host, uint16(number), nil

@@ -70,7 +70,7 @@ func TestRequests(t *testing.T) {
 		r := session.Request{Kind: session.Shell, Node: "n1", Reason: "café", For: time.Hour}
 		change(&r)
 		got, err := session.ParseRequest(r.Header())
-		if want == "" && (err != nil || !reflect.DeepEqual(got, r)) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		if (want == "" && (err != nil || !reflect.DeepEqual(got, r))) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 			t.Errorf("want %q, got %v", want, err)
 		}
 	}

@@ -35,7 +35,7 @@ type Broker struct {
 // Address returns the host and port. The error does not quote the URL, which may hold a password.
 func (b Broker) Address() (address string, useTLS bool, err error) {
 	u, err := url.Parse(b.URL)
-	if err != nil || b.URL != "mqtt://"+u.Host && b.URL != "mqtts://"+u.Host || !validHostPort(u.Host) {
+	if err != nil || (b.URL != "mqtt://"+u.Host && b.URL != "mqtts://"+u.Host) || !validHostPort(u.Host) {
 		return "", false, errors.New("is not like mqtts://HOST:8883 or mqtt://HOST:1883, without a login or a path")
 	}
 	port := map[string]string{"mqtt": "1883", "mqtts": "8883"}[u.Scheme]

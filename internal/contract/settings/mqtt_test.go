@@ -24,7 +24,7 @@ func TestBrokerURLs(t *testing.T) {
 	} {
 		address, useTLS, _ := settings.Broker{URL: url}.Address()
 		problems := settings.Spec{MQTT: &settings.MQTT{URL: url}}.Validate()
-		if valid := want != ""; valid != (len(problems) == 0) || valid && fmt.Sprint(address, " ", useTLS) != want {
+		if valid := want != ""; valid != (len(problems) == 0) || (valid && fmt.Sprint(address, " ", useTLS) != want) {
 			t.Errorf("%q gives %s, %t, %v", url, address, useTLS, problems)
 		}
 		if strings.Contains(fmt.Sprint(problems), "hunter2") {

@@ -16,7 +16,7 @@ func TestUPS(t *testing.T) {
 		{Name: "shop"}:                          "",
 	} {
 		problems := settings.Spec{UPS: &ups}.Validate()
-		if valid := address != ""; valid != (len(problems) == 0) || valid && ups.Address() != address {
+		if valid := address != ""; valid != (len(problems) == 0) || (valid && ups.Address() != address) {
 			t.Errorf("%q gives %s, %v", ups, ups.Address(), problems)
 		}
 	}

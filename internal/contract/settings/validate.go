@@ -217,7 +217,7 @@ func validHostPort(text string) bool {
 		text = text[1 : len(text)-1]
 	}
 	addr, err := netip.ParseAddr(text)
-	return err == nil && addr.Zone() == "" || validName(text)
+	return (err == nil && addr.Zone() == "") || validName(text)
 }
 
 func dnsServer(text string) (netip.AddrPort, bool) {

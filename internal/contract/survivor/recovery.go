@@ -88,7 +88,7 @@ func (r Recovery) PausesBackups() bool { return !r.Compared || len(r.Pending()) 
 
 // Undecided reports whether a backup may still take the place of a claim's copy.
 func (r Recovery) Undecided(claim string) bool {
-	return r.Use != UseCopy && !r.Compared || slices.ContainsFunc(r.Pending(), func(b Backup) bool { return b.Claim == claim })
+	return (r.Use != UseCopy && !r.Compared) || slices.ContainsFunc(r.Pending(), func(b Backup) bool { return b.Claim == claim })
 }
 
 // Withholds reports whether pods must stay off a claim, because what they wrote would be replaced.

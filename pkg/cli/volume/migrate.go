@@ -81,7 +81,7 @@ func (m migration) oldVolume(ctx context.Context) (*corev1.PersistentVolume, err
 			continue
 		}
 		bound := err == nil && claim.Spec.VolumeName != ""
-		if pv.Annotations[claims.MigrationPlan] != "" || bound && (claim.Spec.VolumeName == pv.Name || claim.Spec.VolumeName == pv.Annotations[migrate.MigratedTo]) {
+		if pv.Annotations[claims.MigrationPlan] != "" || (bound && (claim.Spec.VolumeName == pv.Name || claim.Spec.VolumeName == pv.Annotations[migrate.MigratedTo])) {
 			return &list.Items[i], nil
 		}
 	}

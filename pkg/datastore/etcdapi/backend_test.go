@@ -69,7 +69,7 @@ func TestKineChangesNoAnswer(t *testing.T) {
 	near, calls := nearMisses{rand.New(rand.NewPCG(1, 2))}, kineCalls(t)
 	same := func(request, got, want proto.Message, gotErr, wantErr error) {
 		t.Helper()
-		if fmt.Sprint(gotErr) != fmt.Sprint(wantErr) || wantErr == nil && !proto.Equal(got, want) {
+		if fmt.Sprint(gotErr) != fmt.Sprint(wantErr) || (wantErr == nil && !proto.Equal(got, want)) {
 			t.Fatalf("%v\n got %v, %v\nwant %v, %v", request, got, gotErr, want, wantErr)
 		}
 	}

@@ -101,7 +101,7 @@ func (r *requester) confirm(ctx context.Context, secret *corev1.Secret, roots st
 	session, online := r.hub.Session()
 	chain, key := siteca.KeyPair(secret.Data)
 	q, now := question{session, string(chain), string(key), roots}, r.cfg.Now()
-	if !online || q == r.asked && now.Before(r.due) {
+	if !online || (q == r.asked && now.Before(r.due)) {
 		return secret
 	}
 	next := secret.DeepCopy()

@@ -140,7 +140,7 @@ func (s *Service) readsNetwork(now time.Time) bool {
 	if role != Leaderless || s.leaderlessSince.IsZero() {
 		s.leaderlessSince = now
 	}
-	s.reading = role == Leader || role == Leaderless && (s.reading || now.Sub(s.leaderlessSince) >= leaderlessAfter)
+	s.reading = role == Leader || (role == Leaderless && (s.reading || now.Sub(s.leaderlessSince) >= leaderlessAfter))
 	return s.reading
 }
 
@@ -150,8 +150,8 @@ func (s *Service) reconcile(ctx context.Context, devices, models []*object) {
 	mine, leads := map[string]bool{}, s.cfg.Role() == Leader
 	maps.DeleteFunc(s.sharedUntil, func(name string, _ time.Time) bool { return plans[name] == nil })
 	for name, p := range plans {
-		mine[name] = p.invalid == "" && (p.serial() == nil && network || p.serial() != nil && s.hasPort(p))
-		if p.invalid == "" && (!mine[name] || p.serial() == nil && !leads) {
+		mine[name] = p.invalid == "" && ((p.serial() == nil && network) || (p.serial() != nil && s.hasPort(p)))
+		if p.invalid == "" && (!mine[name] || (p.serial() == nil && !leads)) {
 			s.sharedUntil[name] = p.afterCommands(now)
 		}
 	}

@@ -47,7 +47,7 @@ func loginOf(agent device.SNMP, data map[string][]byte) (snmpLogin, error) {
 	switch {
 	case agent.Version != "v3" && l.community == "":
 		return l, errors.New("the key community is missing")
-	case agent.Version == "v3" && (l.username == "" || l.authPassword == "" && agent.AuthProtocol != "none"):
+	case agent.Version == "v3" && (l.username == "" || (l.authPassword == "" && agent.AuthProtocol != "none")):
 		return l, errors.New("the key username or authPassword is missing")
 	case agent.AuthProtocol == "none" && l.authPassword+l.privPassword != "":
 		return l, errors.New("authProtocol none takes no password")
@@ -197,7 +197,7 @@ func sampleOfOctets(p device.Property, octets []byte, at time.Time) sample {
 		octets, p.Bit = padded, new(8*uint(len(padded))-end)
 	case encoding == "hex":
 		return sampleOfText(p, strings.ReplaceAll(fmt.Sprintf("% x", octets), " ", ":"), at)
-	case encoding == "text" || encoding == "" && !strings.HasPrefix(oidOf(p), printerErrors):
+	case encoding == "text" || (encoding == "" && !strings.HasPrefix(oidOf(p), printerErrors)):
 		s := sampleOfText(p, string(octets), at)
 		if s.err != nil && encoding == "" {
 			s.err = fmt.Errorf("%w (for binary values, set bit or snmp.encoding)", s.err)
@@ -227,7 +227,7 @@ func (d *snmpDriver) write(ctx context.Context, p *plan, property device.Propert
 	case err != nil:
 		d.close()
 		return Unknown, withoutLocalPort(err)
-	case answer.PDUType != gosnmp.GetResponse || answer.Error == gosnmp.NoError && len(answer.Variables) == 0:
+	case answer.PDUType != gosnmp.GetResponse || (answer.Error == gosnmp.NoError && len(answer.Variables) == 0):
 		return Unknown, errors.New("the agent's answer is no confirmation")
 	case answer.Error == gosnmp.NoError:
 		return Applied, nil

@@ -193,7 +193,7 @@ func valueText(p device.Property, r Reading) string {
 // alarmText has no reading in it, so that the text stays the same for as long as the alarm does.
 func alarmText(p device.Property, value string) string {
 	bound := "above " + string(p.Limit.Above)
-	if number := device.Number(value).Rat(); p.Limit.Above == "" || number != nil && device.Outside(number, p.Limit.Below, "") {
+	if number := device.Number(value).Rat(); p.Limit.Above == "" || (number != nil && device.Outside(number, p.Limit.Below, "")) {
 		bound = "below " + string(p.Limit.Below)
 	}
 	text := strings.TrimSpace(p.Name + " is " + bound + " " + p.Unit)

@@ -81,7 +81,7 @@ func (s *Scanner) fixedDisks() (names []string) {
 	entries, _ := os.ReadDir(filepath.Join(s.Sys, "block")) // a container may hide the directory
 	for _, entry := range entries {
 		name := entry.Name()
-		if !strings.HasPrefix(name, "nvme") && !strings.HasPrefix(name, "sd") || attribute(s.Sys, "block", name, "removable") == "1" {
+		if (!strings.HasPrefix(name, "nvme") && !strings.HasPrefix(name, "sd")) || attribute(s.Sys, "block", name, "removable") == "1" {
 			continue
 		}
 		// A container sees the host's disks in sysfs, but has no device files for them.

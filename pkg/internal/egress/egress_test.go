@@ -36,7 +36,7 @@ func TestProxy(t *testing.T) {
 		} {
 			r := httptest.NewRequest(http.MethodGet, "https://"+host, nil)
 			for _, p := range []egress.Policy{policy, child} {
-				if u, err := p.Proxy(r); err != nil || (u == nil) != direct || !direct && u.Host != want {
+				if u, err := p.Proxy(r); err != nil || (u == nil) != direct || (!direct && u.Host != want) {
 					t.Errorf("%s with %v goes through %v: %v", host, p.Environ, u, err)
 				}
 			}

@@ -48,7 +48,7 @@ func correctSlices(s stored, o observation) []*discoveryv1.EndpointSlice {
 				if ref := e.TargetRef; ref != nil && ref.Kind == "Pod" && ref.UID != "" {
 					listed[member{serviceOf(slice), ref.UID}] = true
 					correctPodEndpoint(e, svc, pods[ref.UID], o)
-				} else if node := o[nodeOf(*e, s.nodes)]; node.down() || node.stopped && servedByAtoll(slice) {
+				} else if node := o[nodeOf(*e, s.nodes)]; node.down() || (node.stopped && servedByAtoll(slice)) {
 					setConditions(e, false, false)
 				}
 			}
@@ -148,7 +148,7 @@ func correctPodEndpoint(e *discoveryv1.Endpoint, svc *corev1.Service, pod *corev
 	terminating := pod.DeletionTimestamp != nil
 	// The members of a StatefulSet resolve each other through a headless Service, whether or not they are up.
 	published := svc.Spec.PublishNotReadyAddresses && (state.Address.IsValid() || svc.Spec.ClusterIP == corev1.ClusterIPNone)
-	setConditions(e, published || state.Ready && !terminating, state.Ready)
+	setConditions(e, published || (state.Ready && !terminating), state.Ready)
 	e.Conditions.Terminating = &terminating
 }
 

@@ -70,7 +70,7 @@ func (o observation) pod(pod *corev1.Pod) (state podState, known bool) {
 		state.Address, _ = netip.ParseAddr(pod.Status.PodIP)
 	}
 	// After a reboot the kubelet repeats the stored status until it has looked at the pod. The kernel knows better.
-	if !state.Address.Is4() || !pod.Spec.HostNetwork && !slices.Contains(node.report.Sandboxes, state.Address) {
+	if !state.Address.Is4() || (!pod.Spec.HostNetwork && !slices.Contains(node.report.Sandboxes, state.Address)) {
 		return podState{}, true
 	}
 	if !known {

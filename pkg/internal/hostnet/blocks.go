@@ -47,7 +47,7 @@ func (k *Keeper) BlocksServices() bool {
 	k.mu.Lock()
 	blocked := slices.ContainsFunc(k.blocks[Firewall], func(b firewall.Block) bool { return b.Need == firewall.Published })
 	k.mu.Unlock()
-	return blocked && (k.cfg.Needs(firewall.Published) || k.cfg.Needs(firewall.Peers) && k.cfg.Needs(firewall.Ingress))
+	return blocked && (k.cfg.Needs(firewall.Published) || (k.cfg.Needs(firewall.Peers) && k.cfg.Needs(firewall.Ingress)))
 }
 
 func (k *Keeper) blocked(needed bool) (errs []error) {

@@ -36,7 +36,7 @@ func (p *podKeeper) repairHostPorts(ctx context.Context) ([]string, error) {
 	var r result
 	renewed := map[string]bool{}
 	for id, s := range before {
-		if s == nil || !s.hostPorts() || !p.tampered && mapped(rules, id) {
+		if s == nil || !s.hostPorts() || (!p.tampered && mapped(rules, id)) {
 			continue
 		}
 		running, err := p.running(ctx, s)
@@ -51,7 +51,7 @@ func (p *podKeeper) repairHostPorts(ctx context.Context) ([]string, error) {
 	var script strings.Builder
 	for _, rule := range rules {
 		_, known := after[rule.Comment]
-		stray := p.tampered && rule.Comment == "" || !known && rule.Mentions(p.podRange)
+		stray := (p.tampered && rule.Comment == "") || (!known && rule.Mentions(p.podRange))
 		if (stray || renewed[rule.Comment]) && slices.Contains([]string{"hostports", "hostip_hostports", "masquerading"}, rule.Chain) {
 			fmt.Fprintf(&script, "delete rule %s %s handle %d\n", table, rule.Chain, rule.Handle)
 		}

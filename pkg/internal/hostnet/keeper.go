@@ -184,7 +184,7 @@ func (k *Keeper) reconcile(ctx context.Context, checks []check) {
 			}
 			k.cfg.Ledger.Reporter(c.id)(repaired, err)
 		}
-		if !loop.WaitUntil(ctx, k.wake, time.After(pause)) || k.due.Load() != 0 && !retry.Sleep(ctx, settle) {
+		if !loop.WaitUntil(ctx, k.wake, time.After(pause)) || (k.due.Load() != 0 && !retry.Sleep(ctx, settle)) {
 			return
 		}
 	}

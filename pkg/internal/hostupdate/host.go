@@ -112,7 +112,7 @@ func (h *Host) Do(ctx context.Context, r Request) Status {
 	onTrial := exists(h.KernelTrialFile)
 	var err error
 	switch ours := h.last.ID == r.ID; {
-	case h.running || h.rebooting || onTrial || orphan || ours && h.last.Failure != "":
+	case h.running || h.rebooting || onTrial || orphan || (ours && h.last.Failure != ""):
 	case ours && h.last.Done && h.last.Boot != s.Boot && exists(h.KernelFailedFile):
 		err = h.fallback()
 	case r.Run && !(ours && h.last.Done):

@@ -149,7 +149,7 @@ func (d Drain) planDrain(before Baseline, force bool) (evict []*corev1.Pod, wait
 	var moving []string // a claim can move only when all its pods have left
 	for _, p := range d.Pods {
 		// A pod that tolerates the cordon returns after every eviction.
-		if p.Spec.NodeName != d.node.Name || !Movable(&p) || force && !slices.Contains(before.Pods, p.UID) {
+		if p.Spec.NodeName != d.node.Name || !Movable(&p) || (force && !slices.Contains(before.Pods, p.UID)) {
 			continue
 		}
 		w, shares := workload(&p), slices.ContainsFunc(claims(&p), func(claim string) bool { return slices.Contains(moving, claim) })
@@ -190,7 +190,7 @@ func isReady(p *corev1.Pod) bool {
 // Movable excludes finished pods, static pods and those of DaemonSets.
 func Movable(p *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(p)
-	return !finished(p) && (owner == nil || owner.Kind != "DaemonSet" && owner.Kind != "Node")
+	return !finished(p) && (owner == nil || (owner.Kind != "DaemonSet" && owner.Kind != "Node"))
 }
 
 // workload names the controller that keeps a pod running, or is empty. The name outlasts a Deployment's rollout.

@@ -42,7 +42,7 @@ func age(l *coordinationv1.Lease) time.Duration { return time.Since(l.Spec.Acqui
 
 // rival returns a turn as a fact, unless the turn is the operation's own. A node that does not return can be retired.
 func rival(t operation.Turn, op operation.Name, node string) operation.Facts {
-	if t.Node == "" || t.Node == node && (op == t.Operation || op == operation.Retirement) {
+	if t.Node == "" || (t.Node == node && (op == t.Operation || op == operation.Retirement)) {
 		return operation.Facts{}
 	}
 	return operation.Facts{t.Operation: t.String() + " is under way"}
@@ -102,7 +102,7 @@ func (s *Site) change(ctx context.Context, to func(operation.Turn) (operation.Tu
 	}
 	before := turnOf(l)
 	t, err := to(before)
-	if err != nil || t == before && age(l) < leaseLasts/4 {
+	if err != nil || (t == before && age(l) < leaseLasts/4) {
 		return err
 	}
 	if l.Spec = (coordinationv1.LeaseSpec{}); t.Node != "" {

@@ -158,7 +158,7 @@ func (d *Driver) replacePods(ctx context.Context, claims []claim, devices map[st
 	defer cancel()
 	missing := func(slot string) bool { _, present := devices[slot]; return !present }
 	for _, c := range claims {
-		if c.Pod == "" || !stale[c.PodUID] && !slices.ContainsFunc(c.Slots, missing) {
+		if c.Pod == "" || (!stale[c.PodUID] && !slices.ContainsFunc(c.Slots, missing)) {
 			continue
 		}
 		if err := d.replacePod(ctx, c); err != nil { // usual without quorum; the pod then waits on this node

@@ -67,8 +67,8 @@ func scan(root, node string, classes []settings.DeviceClass) (devices []device, 
 // bySpecificity sorts narrow classes first, since a device belongs to the first class that selects the device.
 func bySpecificity(classes []settings.DeviceClass) []settings.DeviceClass {
 	rank := func(c settings.DeviceClass) (n int) {
-		if c.USB != nil && c.USB.SerialNumber != "" || c.GPU != nil && c.GPU.Vendor != "" ||
-			c.CharacterDevice != nil && !c.CharacterDevice.Wildcard() {
+		if (c.USB != nil && c.USB.SerialNumber != "") || (c.GPU != nil && c.GPU.Vendor != "") ||
+			(c.CharacterDevice != nil && !c.CharacterDevice.Wildcard()) {
 			n += 2
 		}
 		if c.Node != "" {

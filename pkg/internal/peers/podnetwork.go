@@ -56,7 +56,7 @@ func (n *Network) Serve(ctx context.Context, l net.Listener) error {
 // authorize checks the caller for each request, because a connection may outlive its node's membership.
 func (n *Network) authorize(callers Callers, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, server, err := n.holder(r.TLS.PeerCertificates[0]); err != nil || !server && callers&PodNodes == 0 {
+		if _, server, err := n.holder(r.TLS.PeerCertificates[0]); err != nil || (!server && callers&PodNodes == 0) {
 			reply(w, http.StatusForbidden, Problem{Text: "the certificate does not allow this request"})
 			return
 		}

@@ -142,7 +142,7 @@ func names(nodes []contract.Member) (out []string) {
 // includes compares servers by key, and agents by name: only an agent itself knows its key.
 func includes(list []contract.Member, node contract.Member) bool {
 	return slices.ContainsFunc(list, func(m contract.Member) bool {
-		return m.Agent && node.Agent && m.Name == node.Name || !m.Agent && !node.Agent && m.Key == node.Key
+		return (m.Agent && node.Agent && m.Name == node.Name) || (!m.Agent && !node.Agent && m.Key == node.Key)
 	})
 }
 

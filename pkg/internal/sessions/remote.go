@@ -96,7 +96,7 @@ func (s *Service) enter(ctx context.Context, kind session.Kind) (_ context.Conte
 	if s.stopped {
 		return nil, nil, errStopping
 	}
-	if len(s.open) >= maxSessions || kind == session.Tunnel && len(s.open) >= maxTunnels {
+	if len(s.open) >= maxSessions || (kind == session.Tunnel && len(s.open) >= maxTunnels) {
 		return nil, nil, fmt.Errorf("node %s has %d sessions open already", s.cfg.Node, len(s.open))
 	}
 	ctx, cancel := context.WithCancelCause(ctx)

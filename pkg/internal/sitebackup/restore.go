@@ -112,7 +112,7 @@ func (r *restorer) reconcile(ctx context.Context) error {
 // report records a restore's state for `atoll status`, if it has changed.
 func (r *restorer) report(ctx context.Context, v api.Volume, now restore) {
 	was := r.record.Volumes[v.ID]
-	if was.Taken.Equal(now.Taken) && (was.Problem == now.Problem || was.Problem != nil && now.Problem != nil && *was.Problem == *now.Problem) {
+	if was.Taken.Equal(now.Taken) && (was.Problem == now.Problem || (was.Problem != nil && now.Problem != nil && *was.Problem == *now.Problem)) {
 		return
 	}
 	if now.Problem != nil {

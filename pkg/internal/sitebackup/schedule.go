@@ -125,7 +125,7 @@ func (s *Service) step(ctx context.Context, spec *settings.Backups, record *sche
 		return roundResult{err: err}
 	}
 	now := time.Now()
-	if at, err := s.location(spec); err == nil && at != record.Location || record.Since.IsZero() {
+	if at, err := s.location(spec); (err == nil && at != record.Location) || record.Since.IsZero() {
 		*record = scheduleRecord{Location: at, Since: now, Rekeys: record.Rekeys}
 	}
 	switch {

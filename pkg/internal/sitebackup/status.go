@@ -142,7 +142,7 @@ func (s *Service) assessRestores(ctx context.Context) (problems, notes []error) 
 	volumes, _ := s.cfg.Volumes.List(ctx) // the volumes report their own trouble
 	volumes = slices.DeleteFunc(volumes, func(v api.Volume) bool {
 		_, restored := restoredFrom(v)
-		return !v.Lost && (!restored || v.State != api.Filling && time.Since(v.Filled) > restoredNoteFor)
+		return !v.Lost && (!restored || (v.State != api.Filling && time.Since(v.Filled) > restoredNoteFor))
 	})
 	if len(volumes) == 0 {
 		return nil, nil

@@ -39,7 +39,7 @@ func (s *Service) updateRecovery(ctx context.Context, change func(*survivor.Reco
 	defer s.recovering.Unlock()
 	r, err := load[*survivor.Recovery](ctx, s.cfg.KV, recoveryKey, false)
 	mark, markErr := survivor.Read[survivor.Recovery](s.cfg.RecoveredMark)
-	if err := errors.Join(err, markErr); err != nil || r == nil && mark == nil {
+	if err := errors.Join(err, markErr); err != nil || (r == nil && mark == nil) {
 		return nil, err
 	}
 	before, _ := json.Marshal(r) // times and strings always encode
@@ -66,7 +66,7 @@ func (s *Service) runRecovery(ctx context.Context) {
 	verified := map[survivor.Backup]bool{}
 	for began := time.Now(); ; {
 		r, err := s.updateRecovery(ctx, func(*survivor.Recovery) error { return nil })
-		if err == nil && (r == nil || !r.PausesBackups() && !r.Reopen) {
+		if err == nil && (r == nil || (!r.PausesBackups() && !r.Reopen)) {
 			return
 		}
 		pause := pollEvery

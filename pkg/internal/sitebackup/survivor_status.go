@@ -90,7 +90,7 @@ func (s *Service) RecoveryNotes() []error {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
 	r, _ := s.Recovery(ctx) // RecoveryProblems reports the error
-	if r == nil || time.Since(r.At) > recoveredFor && !r.Open() {
+	if r == nil || (time.Since(r.At) > recoveredFor && !r.Open()) {
 		return nil
 	}
 	clauses := append([]string{"the site was recovered from quorum loss at " + survivor.Stamp(r.At)}, r.Contact.Loss()...)

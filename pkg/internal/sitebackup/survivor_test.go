@@ -58,7 +58,7 @@ func (s *site) expectRecoveryProblem(want string) {
 	status, err := s.servers["n2"].Status(s.Context())
 	must(s.T, err)
 	shown, reported := fmt.Sprint(s.servers["n2"].RecoveryProblems()), command.ErrorOf(status.Problem)
-	if !strings.Contains(shown, want) || want != "[]" && !strings.Contains(fmt.Sprint(reported), want) || want == "[]" && reported != nil {
+	if !strings.Contains(shown, want) || (want != "[]" && !strings.Contains(fmt.Sprint(reported), want)) || (want == "[]" && reported != nil) {
 		s.Errorf("status shows %s and the hub is told %v, want %q", shown, reported, want)
 	}
 }

@@ -72,7 +72,7 @@ func Parse(data map[string][]byte, now time.Time) (*Authority, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case !pair.Leaf.IsCA || pair.Leaf.KeyUsage != 0 && pair.Leaf.KeyUsage&x509.KeyUsageCertSign == 0:
+	case !pair.Leaf.IsCA || (pair.Leaf.KeyUsage != 0 && pair.Leaf.KeyUsage&x509.KeyUsageCertSign == 0):
 		return nil, errors.New("tls.crt is not a CA certificate")
 	case now.After(pair.Leaf.NotAfter):
 		return nil, fmt.Errorf("it expired on %s", pair.Leaf.NotAfter.Format(time.DateOnly))
@@ -137,7 +137,7 @@ func (ca *Authority) Current(certPEM []byte, s Subject, now time.Time) bool {
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil || now.Before(cert.NotBefore) || now.Add(renewBefore).After(cert.NotAfter) ||
-		s.Host != "" && !slices.Contains(cert.DNSNames, s.Host) ||
+		(s.Host != "" && !slices.Contains(cert.DNSNames, s.Host)) ||
 		!bytes.Equal(cert.RawIssuer, ca.cert.RawSubject) || cert.CheckSignatureFrom(ca.cert) != nil {
 		return false
 	}

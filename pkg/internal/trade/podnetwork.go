@@ -24,9 +24,9 @@ func (f Facts) podNetworkReasons() (out []reason) {
 	forwards := false
 	for _, name := range slices.Sorted(maps.Keys(f.PodNetwork.Faults)) {
 		fault := f.PodNetwork.Faults[name]
-		nodes[fault], forwards = append(nodes[fault], name), forwards || !fault.Services && !fault.Firewall
+		nodes[fault], forwards = append(nodes[fault], name), forwards || (!fault.Services && !fault.Firewall)
 	}
-	stops := len(f.Checks) == 0 && !forwards && f.PodNetwork.Balancers ||
+	stops := (len(f.Checks) == 0 && !forwards && f.PodNetwork.Balancers) ||
 		slices.ContainsFunc(slices.Concat(f.appReasons(), f.checkReasons()), func(r reason) bool { return r.stops })
 	for _, fault := range []podprobe.Fault{{Services: true, DNS: true}, {Services: true}, {DNS: true}, {Firewall: true}} {
 		if names := nodes[fault]; len(names) > 0 {

@@ -182,12 +182,12 @@ func (f Facts) blocked(app App) bool {
 // only when nothing is left that might do the trading.
 func (f Facts) essential(app App) bool {
 	works := func(a App) bool { return a.mayTrade() && a.Running && !f.blocked(a) }
-	return app.Need == Needed || app.Need == Unstated && len(f.Checks) == 0 && !slices.ContainsFunc(f.Apps, works)
+	return app.Need == Needed || (app.Need == Unstated && len(f.Checks) == 0 && !slices.ContainsFunc(f.Apps, works))
 }
 
 func (f Facts) volumeReasons() (out []reason) {
 	for _, v := range f.Volumes {
-		if v.Claim == "" || v.Problem == nil && (v.State == volumeapi.Healthy || v.State == volumeapi.Filling) {
+		if v.Claim == "" || (v.Problem == nil && (v.State == volumeapi.Healthy || v.State == volumeapi.Filling)) {
 			continue
 		}
 		claim := v.Namespace + "/" + v.Claim

@@ -125,7 +125,7 @@ func (d *Disk) refreshHub(ctx context.Context) []byte {
 		return nil
 	}
 	route, ok := current()
-	if !ok || reflect.DeepEqual(route, d.hub.tried) && time.Now().Before(d.hub.next) {
+	if !ok || (reflect.DeepEqual(route, d.hub.tried) && time.Now().Before(d.hub.next)) {
 		return d.record.Hub
 	}
 	d.hub.tried = route

@@ -149,7 +149,7 @@ func (d *Disk) sealSeed(r *record) error {
 
 func (d *Disk) storeShare() error {
 	has, err := tpmAt(d.TPM).share()
-	if bytes.Equal(has, d.key.share()) || err != nil && !errors.Is(err, errNoShare) {
+	if bytes.Equal(has, d.key.share()) || (err != nil && !errors.Is(err, errNoShare)) {
 		return err // replacing a good share would leave a moment without one
 	}
 	return tpmAt(d.TPM).store(d.key.share())

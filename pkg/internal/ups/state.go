@@ -37,7 +37,7 @@ func (s State) afterAnswer(r reading, now time.Time) State {
 	}
 	if r.onBattery {
 		// One stray reading stops nothing. Only mains ends the stop, since a battery seems to recover when its load drops.
-		next.OnBattery, next.Low = true, s.Low || r.low && s.wasLow
+		next.OnBattery, next.Low = true, s.Low || (r.low && s.wasLow)
 		return next
 	}
 	if next.mainsSince = s.mainsSince; next.mainsSince.IsZero() {

@@ -60,7 +60,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, line string) {
 		r, err := parse(line)
-		if r.low && (err != nil || !r.onBattery || !strings.Contains(line, "ups.status")) || err != nil && len(err.Error()) > 500 {
+		if (r.low && (err != nil || !r.onBattery || !strings.Contains(line, "ups.status"))) || (err != nil && len(err.Error()) > 500) {
 			t.Errorf("%q gives %+v, %v", line, r, err)
 		}
 	})

@@ -83,7 +83,7 @@ func TestUpdate(t *testing.T) {
 		for _, p := range s.Update(object(t, row.object), object(t, strings.Replace(row.object, row.from, row.to, 1))) {
 			got = append(got, strings.Join(p.Path, ".")+": "+p.Text)
 		}
-		if row.want == "" && len(got) > 0 || row.want != "" && (len(got) != 1 || !strings.HasPrefix(got[0], row.want)) {
+		if (row.want == "" && len(got) > 0) || (row.want != "" && (len(got) != 1 || !strings.HasPrefix(got[0], row.want))) {
 			t.Errorf("%s: got %q, want %q", name, got, row.want)
 		}
 	}

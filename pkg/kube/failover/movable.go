@@ -45,7 +45,7 @@ func (l listers) movable(node string) (uids []types.UID, guarded bool, err error
 		if p.Spec.NodeName != node || finished || p.Annotations[KeepAnnotation] == "keep" {
 			continue
 		}
-		if s := l.storageOf(p); s.replicated || ofStatefulSet(p) && !s.local {
+		if s := l.storageOf(p); s.replicated || (ofStatefulSet(p) && !s.local) {
 			uids = append(uids, p.UID)
 			guarded = guarded && s == storage{replicated: true}
 		}

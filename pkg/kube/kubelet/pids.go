@@ -10,7 +10,7 @@ import (
 // A node whose kubelet last ran without a limit gets none, because its pods may need more.
 func PIDShare(configFile string) (int64, error) {
 	previous, err := readPrevious(configFile)
-	if err != nil || previous != nil && previous.PodPidsLimit <= 0 {
+	if err != nil || (previous != nil && previous.PodPidsLimit <= 0) {
 		return 0, err
 	}
 	kernel, err := pidlimit.Stats()

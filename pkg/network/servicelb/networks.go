@@ -72,7 +72,7 @@ func onNetworksInOrder(services []*corev1.Service, networks settings.Networks, t
 	var out []*corev1.Service
 	waits := map[*corev1.Service]int{}
 	for _, svc := range services {
-		if !settings.WantsNetwork(svc) || svc.DeletionTimestamp != nil || svc.Spec.Type == corev1.ServiceTypeLoadBalancer && !Ours(svc) {
+		if !settings.WantsNetwork(svc) || svc.DeletionTimestamp != nil || (svc.Spec.Type == corev1.ServiceTypeLoadBalancer && !Ours(svc)) {
 			continue
 		}
 		out = append(out, svc)

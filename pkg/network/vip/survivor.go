@@ -100,7 +100,7 @@ func (h *Holder) holdAlone(ctx context.Context, addr netip.Addr, deposed bool) (
 		_ = h.cfg.Survivor.LAN.AwaitRival(ctx, addr)
 	})
 	defer func() {
-		if h.asLeader.Load() || process.Err() != nil && h.keep(addr) {
+		if h.asLeader.Load() || (process.Err() != nil && h.keep(addr)) {
 			return
 		}
 		if deposed {

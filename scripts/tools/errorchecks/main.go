@@ -1,5 +1,5 @@
-// Command errorchecks runs errcheck, errorlint and ineffassign on one loading of the packages. Their own commands would
-// load them three times, and errcheck's would type-check all of Kubernetes from source.
+// Command errorchecks runs errcheck, errorlint, ineffassign and the check for parentheses on one loading of the packages.
+// Their own commands would each load them, and errcheck's would type-check all of Kubernetes from source.
 package main
 
 import (
@@ -20,6 +20,7 @@ func main() {
 		exceptLines(errcheck.Analyzer, `^\s*(defer |<-|case <-)`),
 		exceptLines(errorlint.NewAnalyzer(), `nolint:errorlint`),
 		ineffassign.Analyzer,
+		parentheses,
 	)
 }
 

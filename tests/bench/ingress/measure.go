@@ -120,7 +120,7 @@ func (b *bench) expect(ctx context.Context, s *subject, host string, status int)
 	}
 	defer response.Body.Close()
 	size, err := io.Copy(io.Discard, response.Body)
-	if response.StatusCode != status || status == http.StatusOK && size != backendBodyBytes {
+	if response.StatusCode != status || (status == http.StatusOK && size != backendBodyBytes) {
 		return fmt.Errorf("%s answers %s with %s and %d bytes; logs are in %s", s.name, host, response.Status, size, b.dir)
 	}
 	return err

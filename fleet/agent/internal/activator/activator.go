@@ -323,7 +323,7 @@ func (a *Activator) facts(bundle wire.Digest) bundleFacts {
 func (a *Activator) healthy(name string) bool {
 	app, has := depot.ByName(a.active)[name]
 	st, _ := a.states.Of(name)
-	return !has || health.Serves(st) && st.Bundle == app.Bundle
+	return !has || (health.Serves(st) && st.Bundle == app.Bundle)
 }
 
 func (a *Activator) commit(ctx context.Context, incoming *Assignment, assigned, running *wire.Desired, waits map[string]activation.Decision) (err error) {
@@ -385,7 +385,7 @@ func withRestored(active *wire.Desired, changes []pendingChange, waits map[strin
 		if c.restored == nil {
 			continue
 		}
-		if reason == wire.WaitStaging && c.progress.Problem != nil && c.restored.Key() != c.key || reason == wire.WaitDependency && stuck {
+		if (reason == wire.WaitStaging && c.progress.Problem != nil && c.restored.Key() != c.key) || (reason == wire.WaitDependency && stuck) {
 			added = append(added, *c.restored)
 		}
 	}

@@ -63,7 +63,7 @@ func (a *Activator) withholdRejected(ctx context.Context, assigned *wire.Desired
 			return changes[i].key != failedKey && changes[i].Staged
 		}
 		app, has := depot.ByName(assigned)[name]
-		return has && app.Key() != failedKey || !has && failedKey != ""
+		return (has && app.Key() != failedKey) || (!has && failedKey != "")
 	})
 	for i := range changes {
 		c := &changes[i]

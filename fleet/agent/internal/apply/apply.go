@@ -39,7 +39,7 @@ func Objects(ctx context.Context, c *cluster.Cluster, objects []*unstructured.Un
 	var first, rest []*unstructured.Unstructured
 	for _, o := range objects {
 		// A team's dry run of a RoleBinding fails until the Role exists, because RBAC compares the Role with the team's rights.
-		if ssautils.IsClusterDefinition(o) || ssautils.IsClassDefinition(o) || c.Team != "" && o.GetKind() == "Role" {
+		if ssautils.IsClusterDefinition(o) || ssautils.IsClassDefinition(o) || (c.Team != "" && o.GetKind() == "Role") {
 			first = append(first, o)
 		} else {
 			rest = append(rest, o)

@@ -44,7 +44,7 @@ func takeOver(ctx context.Context, c *cluster.Cluster, o, there *unstructured.Un
 	if cluster.RefOf(o).GroupKind() == "atoll.dev/Device" {
 		return nil // a desired value that the agent owns is written to the device, however long ago a person has set it
 	}
-	if cluster.Marked(whatOthersAdd, o, there) || cluster.Marked(cluster.NeverDeleted, there) && !cluster.Marked(cluster.NeverDeleted, o) {
+	if cluster.Marked(whatOthersAdd, o, there) || (cluster.Marked(cluster.NeverDeleted, there) && !cluster.Marked(cluster.NeverDeleted, o)) {
 		return nil
 	}
 	patches, err := ssa.PatchReplaceFieldsManagers(there, peoplesTools(), takeover.FieldManager)

@@ -135,7 +135,7 @@ func validateNew(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstru
 		}
 	}
 	err := c.Client.Create(ctx, sample, client.DryRunAll, client.FieldValidation(metav1.FieldValidationStrict))
-	if apierrors.IsAlreadyExists(err) || apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota") {
+	if apierrors.IsAlreadyExists(err) || (apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota")) {
 		return nil
 	}
 	return err

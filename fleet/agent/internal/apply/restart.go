@@ -45,7 +45,7 @@ func MarkChanges(ctx context.Context, c *cluster.Cluster, objects []*unstructure
 		}
 		at := ChangedAt(live)
 		added := live == nil && installed && !slices.ContainsFunc(returning, cluster.RefOf(o).Is)
-		if newRelease && !cluster.Marked(cluster.LeftAlone, o) && (added || live != nil && !cluster.Marked(cluster.LeftAlone, live) && DataDiffers(o, live)) {
+		if newRelease && !cluster.Marked(cluster.LeftAlone, o) && (added || (live != nil && !cluster.Marked(cluster.LeftAlone, live) && DataDiffers(o, live))) {
 			at = now
 		}
 		if at == "" {
@@ -107,7 +107,7 @@ func DataDiffers(wanted, live *unstructured.Unstructured) bool {
 			if value == nil { // the API server stores null as an empty value
 				value = ""
 			}
-			if current, found := have[key]; !found || current != nil && !reflect.DeepEqual(current, value) || current == nil && value != "" {
+			if current, found := have[key]; !found || (current != nil && !reflect.DeepEqual(current, value)) || (current == nil && value != "") {
 				return true
 			}
 		}
@@ -196,7 +196,7 @@ func MarkHookChange(o, live *unstructured.Unstructured, installed bool) error {
 		return nil
 	}
 	at := ChangedAt(live)
-	if live == nil && installed || live != nil && DataDiffers(o, live) {
+	if (live == nil && installed) || (live != nil && DataDiffers(o, live)) {
 		at = time.Now().UTC().Format(time.RFC3339Nano)
 	}
 	if at == "" {

@@ -75,7 +75,7 @@ func keepClaimSize(wanted, live *unstructured.Unstructured) (remark string) {
 	want, wantOK := quantityAt(wanted, path)
 	have, haveOK := quantityAt(live, path)
 	phase, _, _ := unstructured.NestedString(live.Object, "status", "phase")
-	if !wantOK || !haveOK || want.Cmp(have) == 0 || want.Cmp(have) > 0 && phase == string(corev1.ClaimBound) {
+	if !wantOK || !haveOK || want.Cmp(have) == 0 || (want.Cmp(have) > 0 && phase == string(corev1.ClaimBound)) {
 		return ""
 	}
 	request := have

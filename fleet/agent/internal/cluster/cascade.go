@@ -52,7 +52,7 @@ func (d *Cascade) Takes(ctx context.Context, live *unstructured.Unstructured) (g
 
 func (d *Cascade) readKind(ctx context.Context, kind schema.GroupKind, namespace string) error {
 	mapping, err := d.c.Mapper.RESTMapping(kind)
-	if err != nil || namespace != "" && !namespaced(mapping) {
+	if err != nil || (namespace != "" && !namespaced(mapping)) {
 		return ignoreMissing(err)
 	}
 	list, err := d.c.metadata.Resource(mapping.Resource).Namespace(namespace).List(ctx, metav1.ListOptions{})

@@ -174,7 +174,7 @@ func (d *Depot) Current() *wire.Desired {
 // newer says whether a document may replace the accepted one. An old one that somebody sends again may not; one of a hub that was restored
 // from a backup, and counts from a lower number, may. So may the same one again: its secrets are then sealed anew.
 func newer(have record, want *wire.Desired) bool {
-	return have.Document == "" || want.IssuedAt.After(have.IssuedAt) || want.IssuedAt.Equal(have.IssuedAt) && want.Generation >= have.Generation
+	return have.Document == "" || want.IssuedAt.After(have.IssuedAt) || (want.IssuedAt.Equal(have.IssuedAt) && want.Generation >= have.Generation)
 }
 
 // Accept makes a document that whose release the site runs. Its bundles must be in the store.
@@ -321,7 +321,7 @@ func (d *Depot) Mirror(ctx context.Context) error {
 	d.mu.Lock()
 	mine := d.rec
 	d.mu.Unlock()
-	if rec.Document == "" || rec.sameDocuments(mine) && rec.Step == mine.Step {
+	if rec.Document == "" || (rec.sameDocuments(mine) && rec.Step == mine.Step) {
 		return nil
 	}
 	if err := d.copyBlob(ctx, rec.Document); err != nil {

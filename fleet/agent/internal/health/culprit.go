@@ -84,7 +84,7 @@ func faultOf(c *corev1.ContainerStatus, now time.Time) (fault Fault, previous bo
 	ended, last := c.State.Terminated, c.LastTerminationState.Terminated
 	restarted := last != nil && now.Sub(last.FinishedAt.Time) < recentRestart
 	switch {
-	case ended != nil && (ended.ExitCode != 0 || restarted && !c.Ready):
+	case ended != nil && (ended.ExitCode != 0 || (restarted && !c.Ready)):
 		return Crashed, false
 	case ended != nil:
 		return NoFault, false

@@ -117,7 +117,7 @@ func routeProblem(ctx context.Context, c *cluster.Cluster, r *gatewayRoute) stri
 		default:
 			problem = withTyped(parent, func(g *gatewayv1.Gateway) string {
 				named := func(l gatewayv1.Listener) bool {
-					return ptr.Deref(ref.SectionName, "") == l.Name || ref.SectionName == nil && ptr.Deref(ref.Port, 0) == l.Port
+					return ptr.Deref(ref.SectionName, "") == l.Name || (ref.SectionName == nil && ptr.Deref(ref.Port, 0) == l.Port)
 				}
 				return cmp.Or(gatewayProblem(g, named), attachmentProblem(r, ref))
 			})

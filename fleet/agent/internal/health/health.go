@@ -81,7 +81,7 @@ func Check(ctx context.Context, c *cluster.Cluster, refs []cluster.Ref, rules []
 			continue
 		}
 		f.Objects, f.Pulls = append(f.Objects, v), f.Pulls || pulls
-		passive := r.Group == "gateway.networking.k8s.io" || r.Group == "atoll.dev" && r.Kind != "ClusterVersion"
+		passive := r.Group == "gateway.networking.k8s.io" || (r.Group == "atoll.dev" && r.Kind != "ClusterVersion")
 		if v.State != wire.StateHealthy && !passive {
 			f.Starting = append(f.Starting, r)
 		}
@@ -306,7 +306,7 @@ func ask(ctx context.Context, way http.RoundTripper, name, url string, rule wire
 	}
 	defer answer.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 64<<10))
-	good := answer.StatusCode == rule.Status || rule.Status == 0 && answer.StatusCode >= 200 && answer.StatusCode < 300
+	good := answer.StatusCode == rule.Status || (rule.Status == 0 && answer.StatusCode >= 200 && answer.StatusCode < 300)
 	if !good {
 		return Verdict{wire.StateProgressing, name + ": answers " + answer.Status}, true
 	}

@@ -120,7 +120,7 @@ func ingressProblem(ctx context.Context, c *cluster.Cluster, ingress *unstructur
 	switch {
 	case len(names) == 0:
 		return "no address, because this site has no IngressClass; remove ingress and traefik from the servers' --disable, or add a controller as an app"
-	case slices.Contains(names, annotation.Class) && (class == annotation.Class || annotation.Adoptable(class) && len(names) == 1):
+	case slices.Contains(names, annotation.Class) && (class == annotation.Class || (annotation.Adoptable(class) && len(names) == 1)):
 		return "no address yet; if that lasts, `atoll status` on the nodes says why"
 	case !slices.Contains(names, class):
 		return "no address; set ingressClassName to a class of this site: " + strings.Join(names, ", ")
@@ -184,7 +184,7 @@ func volumeSnapshotProblem(o *unstructured.Unstructured) string {
 func ScaledToZero(ctx context.Context, c *cluster.Cluster, refs []cluster.Ref, manifests map[cluster.Ref]*unstructured.Unstructured) (all []Verdict) {
 	for _, r := range refs {
 		wanted := manifests[r.Same()]
-		if kind := r.GroupKind(); wanted == nil || kind != "apps/Deployment" && kind != "apps/StatefulSet" {
+		if kind := r.GroupKind(); wanted == nil || (kind != "apps/Deployment" && kind != "apps/StatefulSet") {
 			continue
 		}
 		live, err := c.Get(ctx, r.GVK(), r.Namespace, r.Name)

@@ -68,7 +68,7 @@ func TestRules(t *testing.T) {
 		{wire.CELRule{Healthy: "true", Failed: "object.status.ready < 3"}, wire.StateDegraded},
 		{wire.CELRule{Healthy: "1 +"}, wire.StateDegraded},
 	} {
-		if v := celVerdict(t.Context(), row.rule, "Till/one", o); v.State != row.want || row.want != wire.StateHealthy && v.Text == "" {
+		if v := celVerdict(t.Context(), row.rule, "Till/one", o); v.State != row.want || (row.want != wire.StateHealthy && v.Text == "") {
 			t.Errorf("%+v: %+v", row.rule, v)
 		}
 	}

@@ -160,7 +160,7 @@ func (s *Sets) Wanted(ctx context.Context) ([]staging.Set, error) {
 		}
 		// The site cannot trade without its current release, nor a new or restored site without its first one.
 		first := r.install && record.First[r.app.Name] != ""
-		urgent := r.role == staging.Current || r.role == staging.Staging && (first || r.app.Activation == wire.ActivateNow)
+		urgent := r.role == staging.Current || (r.role == staging.Staging && (first || r.app.Activation == wire.ActivateNow))
 		sets = append(sets, staging.Set{
 			App: r.app.Name, Bundle: key, Role: r.role, Images: images, Binaries: listed[key].binariesToStage(), Paused: !urgent,
 		})

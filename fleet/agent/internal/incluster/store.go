@@ -152,7 +152,7 @@ func (s *Store) put(ctx context.Context, key string, value []byte, revision int6
 		head.ResourceVersion = old.ResourceVersion
 		_, err = s.secrets.Update(ctx, head, metav1.UpdateOptions{})
 	}
-	if apierrors.IsAlreadyExists(err) || apierrors.IsConflict(err) || old != nil && apierrors.IsNotFound(err) {
+	if apierrors.IsAlreadyExists(err) || apierrors.IsConflict(err) || (old != nil && apierrors.IsNotFound(err)) {
 		return false, nil
 	}
 	if err != nil {

@@ -97,7 +97,7 @@ func TestRulesReadWhatPrometheusReads(t *testing.T) {
 		if err == nil {
 			sum.add(q, page.Samples)
 		}
-		if (err != nil) != row.Unreadable || err == nil && sum.Events != expositiontest.Sales || strings.Contains(fmt.Sprint(err), "secret") {
+		if (err != nil) != row.Unreadable || (err == nil && sum.Events != expositiontest.Sales) || strings.Contains(fmt.Sprint(err), "secret") {
 			t.Errorf("%s: %v sales, %v", row.Name, sum.Events, err)
 		}
 	}

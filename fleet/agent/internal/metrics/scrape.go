@@ -116,7 +116,7 @@ func (q query) check(samples model.Vector, badDeclared bool) error {
 		if bounds[bound] = true; math.IsNaN(bound) || len(bounds) > maxBuckets {
 			return fmt.Errorf("%s has invalid bounds, or more than %d", q.total.Name, maxBuckets)
 		}
-		judges = judges || bound > q.rule.Max && !math.IsInf(bound, 1)
+		judges = judges || (bound > q.rule.Max && !math.IsInf(bound, 1))
 	}
 	if len(bounds) > 0 && !judges { // no estimate exceeds the highest finite bound
 		return fmt.Errorf("%s has no bound above the limit of %g, so no release could breach it", q.total.Name, q.rule.Max)

@@ -44,7 +44,7 @@ func (m *Meter) Status(now time.Time) Status {
 		}
 		switch v := r.verdict(); {
 		case v == wire.MetricsBreached && !r.Passed:
-			st.Failed, st.RollBack = true, st.RollBack || r.query.rule.OnBreach == wire.BreachRollback && !st.Settled
+			st.Failed, st.RollBack = true, st.RollBack || (r.query.rule.OnBreach == wire.BreachRollback && !st.Settled)
 		case v == wire.MetricsBreached:
 			st.Warnings = append(st.Warnings, "rule "+r.Name+" is breached; the release had passed it, so nothing rolls back")
 		case r.unreadable():

@@ -67,7 +67,7 @@ func (s *scan) checkAdmission(ctx context.Context, maxAge time.Duration) {
 func (s *scan) judge(w *workload, a answer, short []shortage) {
 	id, namespace := string(w.object)+" admission", w.meta.Namespace
 	confirmed := slices.IndexFunc(short, func(q shortage) bool {
-		return a.refusal != "" && !q.Scoped || strings.HasPrefix(a.refusal, exceeded+q.Quota+",")
+		return (a.refusal != "" && !q.Scoped) || strings.HasPrefix(a.refusal, exceeded+q.Quota+",")
 	})
 	switch {
 	case a.undecided:

@@ -100,7 +100,7 @@ func (j *Judge) announce(ctx context.Context) {
 			j.cfg.Log.Warn("release has stopped the trade", "app", app, "rollback", now.RolledBack(), "reason", now.Failure)
 		}
 		kept := j.store.heldInVain(last)
-		if was.App != "" && was.Failure == "" && now.Failure != "" || kept && !last.logged {
+		if (was.App != "" && was.Failure == "" && now.Failure != "") || (kept && !last.logged) {
 			leaving = append(leaving, now)
 		}
 		last.logged = kept
@@ -189,7 +189,7 @@ func (s *store) keysIn(document map[string]wire.App, resealed bool) map[string]s
 			continue
 		}
 		keys[app] = release.Key()
-		if s.releases[keys[app]] == nil || resealed && len(release.Secrets) > 0 {
+		if s.releases[keys[app]] == nil || (resealed && len(release.Secrets) > 0) {
 			s.keep(&release)
 		}
 	}

@@ -173,5 +173,5 @@ func (s *state) shownGuilty(p *suspect, out []*suspect, v view) bool {
 	if stuck || s.Search.Confounded || !s.tried(others) {
 		return false
 	}
-	return p.Returns > 0 || !p.Fix && !s.passed(p) && !s.Search.Resting
+	return p.Returns > 0 || (!p.Fix && !s.passed(p) && !s.Search.Resting)
 }

@@ -153,7 +153,7 @@ func (s *shop) sells() bool {
 	sells := s.now > s.outsideUntil
 	for name, a := range s.apps {
 		next := a.releases[a.active]
-		a.spoiled = next.spoils || a.spoiled && s.skipsJobs(name)
+		a.spoiled = next.spoils || (a.spoiled && s.skipsJobs(name))
 		if s.now >= a.activatedAt+max(next.startsIn, 4) {
 			a.serving, a.schema = a.active, max(a.schema, next.schema)
 		}
@@ -161,7 +161,7 @@ func (s *shop) sells() bool {
 			a.serving = a.active - 1
 		}
 		r := a.releases[a.serving]
-		worn := r.failsAfter > 0 && (a.serving != a.active && s.failing > 0 || s.now > a.activatedAt+r.failsAfter)
+		worn := r.failsAfter > 0 && ((a.serving != a.active && s.failing > 0) || s.now > a.activatedAt+r.failsAfter)
 		sells = sells && !a.spoiled && !r.bad && !worn && r.schema >= a.schema && (a.serving == a.active || !next.down)
 	}
 	return sells

@@ -54,7 +54,7 @@ func (j *Judge) Explain() wire.Trade {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	s, v, trade := j.store, j.site.view(j.site.at), j.site.last.Trade
-	if s.Search != nil || v.stopped && len(s.eligible(v)) > 0 {
+	if s.Search != nil || (v.stopped && len(s.eligible(v)) > 0) {
 		trade.Search = wire.Searching
 	}
 	if !s.Search.unexplained() || !v.stopped {

@@ -67,7 +67,7 @@ func (c *change) tick(v view, inEffect bool) {
 	case c.started:
 		c.traded += v.elapsed
 	}
-	if v.open && inEffect && (c.Passed || c.started && started) {
+	if v.open && inEffect && (c.Passed || (c.started && started)) {
 		c.watched += v.elapsed
 	}
 	c.started = started

@@ -72,7 +72,7 @@ func load(ctx context.Context, kv records.KV, epoch uint64) (*store, error) {
 		}
 	}
 	for _, c := range s.Changes {
-		if s.probations[c.App].App == "" || c.From != "" && s.releases[c.From] == nil {
+		if s.probations[c.App].App == "" || (c.From != "" && s.releases[c.From] == nil) {
 			s.drop(s.chain(c.App)...)
 		}
 	}
@@ -198,7 +198,7 @@ func (s *store) saveProbations(ctx context.Context) error {
 
 func (s *store) saveState(ctx context.Context) error {
 	data, err := suspectsFormat.Marshal(storedState{s.state, s.epoch})
-	if err != nil || bytes.Equal(data, s.data) || s.data == nil && len(s.Changes) == 0 {
+	if err != nil || bytes.Equal(data, s.data) || (s.data == nil && len(s.Changes) == 0) {
 		return err
 	}
 	written, err := s.kv.Put(ctx, keySuspects, data, s.revision)

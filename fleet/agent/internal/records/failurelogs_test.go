@@ -22,7 +22,7 @@ func TestFailureLogs(t *testing.T) {
 	expect := func(what, app string, bundle wire.Digest, at time.Time, want string) {
 		t.Helper()
 		got, err := records.FindFailureLog(t.Context(), kv, app, bundle, at)
-		if err != nil || strings.Join(got.Lines, "\n") != want || want == "" && got.Missing == "" {
+		if err != nil || strings.Join(got.Lines, "\n") != want || (want == "" && got.Missing == "") {
 			t.Errorf("%s: %+v, %v", what, got, err)
 		}
 	}

@@ -149,7 +149,7 @@ func (l *Lifecycle) Begin(key string, a Action, now time.Time) {
 
 func (l *Lifecycle) start(key string, a Action, now time.Time) {
 	l.Installed = l.Installed || a == ActionUpgrade || a == ActionRollback
-	l.PostInstall = a == ActionInstall || l.PostInstall && a == ActionUpgrade
+	l.PostInstall = a == ActionInstall || (l.PostInstall && a == ActionUpgrade)
 	l.Key, l.Action, l.Phase, l.Revision = key, a, PhasePre, l.Revision+1
 	l.Started, l.Next, l.Attempt, l.Running, l.Failure = now.UTC(), 0, 0, nil, ""
 }
@@ -184,7 +184,7 @@ func (l *Lifecycle) RunID() string {
 // SurvivesFailure reports whether the action goes on after a failed hook. A site that cannot roll back stays broken, and after
 // its objects are deleted an app is gone either way, as after a tentative removal.
 func (l *Lifecycle) SurvivesFailure() bool {
-	return l.Action == ActionRollback || l.Action == ActionDelete && (l.Phase == PhasePost || l.Restore)
+	return l.Action == ActionRollback || (l.Action == ActionDelete && (l.Phase == PhasePost || l.Restore))
 }
 
 // Retries reports whether a failed phase is run again after a pause. These actions have no release to go back to.

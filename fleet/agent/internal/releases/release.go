@@ -217,7 +217,7 @@ func adaptToHost(c *cluster.Cluster, rel *Release) {
 	rel.Hooks = slices.DeleteFunc(rel.Hooks, func(h wire.Hook) bool {
 		o := &unstructured.Unstructured{Object: h.Object}
 		c.Place([]*unstructured.Unstructured{o})
-		return !guest.Moves(h.Object) || o.GetNamespace() == "" && o.GetKind() != "ClusterRoleBinding" // hooks delete what they find
+		return !guest.Moves(h.Object) || (o.GetNamespace() == "" && o.GetKind() != "ClusterRoleBinding") // hooks delete what they find
 	})
 	for _, o := range rel.Objects {
 		c.Guest.Object(o)

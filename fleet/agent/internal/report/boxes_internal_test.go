@@ -57,7 +57,7 @@ func TestWhatIsToldOfBoxes(t *testing.T) {
 		t.Error("figures are told a minute after others")
 	}
 	now = now.Add(10 * time.Minute)
-	if got := send(); len(got) != 3 || got[0].UsedCPU != 1000 && got[0].UsedCPU != 800 {
+	if got := send(); len(got) != 3 || (got[0].UsedCPU != 1000 && got[0].UsedCPU != 800) {
 		t.Errorf("after ten minutes: %+v", got)
 	}
 	now = now.Add(10 * time.Minute)

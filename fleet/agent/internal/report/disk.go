@@ -130,6 +130,6 @@ func takeDisks(to *wire.Node, n *corev1.Node) {
 	to.RootPercent, _ = strconv.Atoi(n.Annotations[rootAnnotation])
 	to.BootPercent, _ = strconv.Atoi(n.Annotations[bootAnnotation])
 	for _, c := range n.Status.Conditions {
-		to.DiskPressure = to.DiskPressure || c.Type == corev1.NodeDiskPressure && c.Status == corev1.ConditionTrue
+		to.DiskPressure = to.DiskPressure || (c.Type == corev1.NodeDiskPressure && c.Status == corev1.ConditionTrue)
 	}
 }

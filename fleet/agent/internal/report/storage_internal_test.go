@@ -47,7 +47,7 @@ func TestStorageIsReportedRarely(t *testing.T) {
 		step.change()
 		s.Poll(t.Context())
 		report := s.Unsent(t.Context(), false)
-		if (report != nil) != step.reported || report != nil && !strings.HasPrefix(report.Problem, step.problem) {
+		if (report != nil) != step.reported || (report != nil && !strings.HasPrefix(report.Problem, step.problem)) {
 			t.Errorf("%s: the report is %+v", step.name, report)
 		}
 		s.Confirm(report)

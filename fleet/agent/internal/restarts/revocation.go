@@ -49,7 +49,7 @@ func (m *Monitor) revokes(ctx context.Context, app string, before *baseline) (bo
 		}
 		// A guard that came with the app and has changed again since would go back with the app too.
 		samePush := own >= 0 && p.Group == changes[own].Group
-		if b == nil || b.Team != before.Team || !samePush && !b.At.Equal(before.At) {
+		if b == nil || b.Team != before.Team || (!samePush && !b.At.Equal(before.At)) {
 			continue
 		}
 		now := m.grants(p.App, b.Team)

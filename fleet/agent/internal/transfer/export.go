@@ -218,5 +218,5 @@ func cleaned(o *unstructured.Unstructured) wire.Manifest {
 func travelsWithClaim(annotation string) bool {
 	domain, _, _ := strings.Cut(annotation, "/")
 	ours := strings.HasSuffix(domain, "atoll.dev") && (domain != "fleet.atoll.dev" || strings.HasPrefix(annotation, annotationRecovery))
-	return !ours && !strings.HasSuffix(domain, "kubernetes.io") || annotation == "atoll.dev/migrated-from"
+	return (!ours && !strings.HasSuffix(domain, "kubernetes.io")) || annotation == "atoll.dev/migrated-from"
 }

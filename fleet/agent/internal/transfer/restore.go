@@ -76,7 +76,7 @@ func NewPlan(archive *Archive, volumes []volumeapi.VolumeBackup, from, to *guest
 		}
 	}
 	for _, v := range volumes {
-		if source.Has(v.Namespace) || from == nil && to == nil && guest.System(v.Namespace) && !strings.Contains(v.Namespace, "--") {
+		if source.Has(v.Namespace) || (from == nil && to == nil && guest.System(v.Namespace) && !strings.Contains(v.Namespace, "--")) {
 			namespace := to.Namespace(home(v.Namespace))
 			p.Claims = append(p.Claims, Claim{namespace, v.Claim, claims[namespace+"/"+v.Claim], v})
 			p.Namespaces = append(p.Namespaces, namespace)
@@ -134,8 +134,8 @@ func Put(ctx context.Context, c client.Client, s Scope, objects []*unstructured.
 	for _, original := range objects {
 		o := original.DeepCopy()
 		var err error
-		if s.Has(o.GetNamespace()) && !is(o, "PersistentVolumeClaim") || is(o, "Namespace") || isGenerated(o) ||
-			isIngressCA(o) && s.Guest != nil {
+		if (s.Has(o.GetNamespace()) && !is(o, "PersistentVolumeClaim")) || is(o, "Namespace") || isGenerated(o) ||
+			(isIngressCA(o) && s.Guest != nil) {
 			err = c.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.ForceOwnership, client.FieldOwner(fieldManager))
 		} else {
 			if o.GetNamespace() == "" && s.Guest != nil {

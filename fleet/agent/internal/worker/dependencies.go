@@ -49,11 +49,11 @@ func (w *Worker) whileWaiting(ctx context.Context, want *wire.Desired, a wire.Ap
 	key := good.Key()
 	// A dependency that serves and is still waited for stays behind, so after a restore the good release has to start.
 	starts := s.trial.StartsRestored(key) && w.serves(on)
-	if inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name); err != nil || inv.Want != key && !starts { // what runs is another one, and is not changed for a while
+	if inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name); err != nil || (inv.Want != key && !starts) { // what runs is another one, and is not changed for a while
 		return st, w.cfg.Pace.Probe, err
 	}
 	waits, err := w.bring(ctx, want, a, *good, true, s, st)
-	if hook, ok := errors.AsType[*hookError](err); waits != "" || ok && !hook.failed {
+	if hook, ok := errors.AsType[*hookError](err); waits != "" || (ok && !hook.failed) {
 		return st, w.cfg.Pace.Health, nil
 	}
 	if err != nil {

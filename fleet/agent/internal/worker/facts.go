@@ -135,8 +135,8 @@ func (s *appState) phase(key string, st wire.AppStatus, absent bool) probation.P
 func (w *Worker) noteStartup(ctx context.Context, site *cluster.Cluster, starting []cluster.Ref, refused bool, s *appState) {
 	up := &s.startup
 	hooks := s.run != nil && len(wire.HooksAt(s.run.hooks, s.run.Event())) > 0
-	up.done = up.done || len(starting) == 0 && !hooks
-	up.stalled = refused || s.spared && time.Since(s.at) > health.Deadline(s.progress)
+	up.done = up.done || (len(starting) == 0 && !hooks)
+	up.stalled = refused || (s.spared && time.Since(s.at) > health.Deadline(s.progress))
 	if up.done || w.Verdict == nil {
 		return
 	}

@@ -66,7 +66,7 @@ func (w *Worker) followJudge(ctx context.Context, app string, active *wire.App, 
 		s.suspended, s.trial = t, &records.Trial{Good: active}
 		return w.noteTakenBack(ctx, app, key, s)
 	case s.undoes != nil:
-		if key == "" || records.KeyOf(t.Good) == key && t.Trying == "" && t.Search == nil {
+		if key == "" || (records.KeyOf(t.Good) == key && t.Trying == "" && t.Search == nil) {
 			return nil
 		}
 		t.ReturnTo(active) // however healthy the app was with the change

@@ -17,11 +17,11 @@ import (
 // runsOnce reports whether creating an object again would repeat finished work, such as a migration.
 func runsOnce(o *unstructured.Unstructured) bool {
 	policy, _, _ := unstructured.NestedString(o.Object, "spec", "restartPolicy")
-	return cluster.IsJob(o) || runsToEnd(o) && (policy == "Never" || policy == "OnFailure")
+	return cluster.IsJob(o) || (runsToEnd(o) && (policy == "Never" || policy == "OnFailure"))
 }
 
 func judgesJob(rule wire.HealthRule) bool {
-	return rule.Job != nil || rule.CEL != nil && rule.CEL.Kind == "Job"
+	return rule.Job != nil || (rule.CEL != nil && rule.CEL.Kind == "Job")
 }
 
 // passiveHooks returns the hooks that run nothing, and whose objects stay for the app's pods to use.

@@ -92,7 +92,7 @@ func (w *Worker) serves(name string) bool {
 	w.mu.Lock()
 	s := w.apps[name]
 	w.mu.Unlock()
-	return health.Serves(st) || st.State == wire.StateRolledBack || st.State == wire.StateWaiting && s != nil && s.goodServes.Load()
+	return health.Serves(st) || st.State == wire.StateRolledBack || (st.State == wire.StateWaiting && s != nil && s.goodServes.Load())
 }
 
 // stopped reports an app of a site whose apps are not to run, and leaves its objects alone.

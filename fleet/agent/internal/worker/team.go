@@ -111,7 +111,7 @@ func (w *Worker) guardUser(ctx context.Context, guard records.Inventory) (string
 		if inv.Suspended {
 			continue
 		}
-		if err != nil || inv.Team == name && !inv.Removed {
+		if err != nil || (inv.Team == name && !inv.Removed) {
 			return app, err
 		}
 		trial, err := records.ReadTrial(ctx, w.cfg.KV, app)
@@ -149,7 +149,7 @@ func (w *Worker) keepLimits(app string, p *pruning) error {
 		}
 	}
 	p.delete = slices.DeleteFunc(p.delete, func(r cluster.Ref) bool {
-		stays := abandoned[r.Namespace] && r.Name == team.ObjectName || isTeamPolicy(r) && len(abandoned) > 0
+		stays := (abandoned[r.Namespace] && r.Name == team.ObjectName) || (isTeamPolicy(r) && len(abandoned) > 0)
 		if stays {
 			p.keep = append(p.keep, r)
 		}

@@ -35,7 +35,7 @@ func (w *Worker) neighbours(ctx context.Context, s *appState) (all []neighbour, 
 		if err != nil {
 			return nil, err
 		}
-		if revision == 0 || s.c.Team != "" && w.c.TeamName(inv.Team) != s.c.Team {
+		if revision == 0 || (s.c.Team != "" && w.c.TeamName(inv.Team) != s.c.Team) {
 			continue
 		}
 		n, key := neighbour{Inventory: inv}, keyIn(w.depot.Current(), name)
@@ -106,7 +106,7 @@ func (w *Worker) reportDeferred(ctx context.Context, app string, s *appState) {
 // yet to delete. Nothing says which workload clears a finalizer, so any workload of a removed app counts.
 func (w *Worker) foreignOperands(ctx context.Context, app string, p *pruning, s *appState) ([]*unstructured.Unstructured, error) {
 	needed := p.stopsOperator() || slices.ContainsFunc(p.deferred, func(r cluster.Ref) bool {
-		return r.IsDefinition() || r.GroupKind() == "/Namespace" || p.removed && r.Rolls()
+		return r.IsDefinition() || r.GroupKind() == "/Namespace" || (p.removed && r.Rolls())
 	})
 	if !needed || s.undoes != nil {
 		return nil, nil
@@ -141,7 +141,7 @@ func (w *Worker) leavingOthers(ctx context.Context, app string, s *appState) (fo
 	awaited := isAwaited(app, all)
 	for _, n := range all {
 		// An app that others wait for never waits for one that is queued itself, so the waits form no cycle.
-		if n.App == app || awaited && n.leaving && dependentOf(n.App, all) != "" {
+		if n.App == app || (awaited && n.leaving && dependentOf(n.App, all) != "") {
 			continue
 		}
 		for _, r := range n.Objects {

@@ -70,7 +70,7 @@ func TestSteady(t *testing.T) {
 		settled bool
 	}{{0, well, false}, {6 * time.Second, well, false}, {8 * time.Second, broken, false}, {11 * time.Second, well, false}, {20 * time.Second, well, false}, {21 * time.Second, well, true}} {
 		v := s.steady(row.v, now.Add(row.after), true, 10*time.Second)
-		if (v.State == wire.StateHealthy) != row.settled || !row.settled && !strings.Contains(v.Text, "crashes") && !strings.Contains(v.Text, "watched") {
+		if (v.State == wire.StateHealthy) != row.settled || (!row.settled && !strings.Contains(v.Text, "crashes") && !strings.Contains(v.Text, "watched")) {
 			t.Errorf("look %d: %+v", i, v)
 		}
 	}

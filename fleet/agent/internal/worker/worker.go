@@ -537,7 +537,7 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 		return "", fmt.Errorf("the bundle is that of the app %s", b.App)
 	}
 	restored := s.trial.StartsRestored(key)
-	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && (!back && s.undoes == nil && !s.putBack() || restored) {
+	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && ((!back && s.undoes == nil && !s.putBack()) || restored) {
 		inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name)
 		if err != nil {
 			return "", err

@@ -42,7 +42,7 @@ func (t *translator) newBind(s *service, v types.ServiceVolumeConfig) bindMount 
 	written, _ := fields["source"].(string)
 	v.Source = filepath.Clean(v.Source)
 	relative, inProject := below(t.project.WorkingDir, v.Source)
-	if strings.HasPrefix(written, "~") || path.IsAbs(written) && !inProject {
+	if strings.HasPrefix(written, "~") || (path.IsAbs(written) && !inProject) {
 		return bindMount{ServiceVolumeConfig: v, service: s, name: written, onHost: true}
 	}
 	return bindMount{ServiceVolumeConfig: v, service: s, name: relative}
@@ -66,7 +66,7 @@ func (t *translator) collectBinds(all []*service) {
 		}
 		if !b.onHost && slices.ContainsFunc(t.binds, func(o bindMount) bool { return !o.ReadOnly && within(b.Source, o.Source) }) {
 			tree, err := readTree(b.Source)
-			if errors.Is(err, fs.ErrNotExist) && path.Ext(b.name) == "" || err == nil && len(tree.files) == 0 {
+			if (errors.Is(err, fs.ErrNotExist) && path.Ext(b.name) == "") || (err == nil && len(tree.files) == 0) {
 				t.binds[i].isData = true
 			}
 		}
@@ -123,7 +123,7 @@ func (t *translator) bindData(b, root bindMount) {
 		t.seedFromProject(name, root.service, tree)
 	case statErr == nil && !info.IsDir():
 		t.refuse(b.key(), b.name+" is a file that cannot be copied into a volume", "mount its directory, and pass that to --data")
-	case root.onHost || len(tree.files) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist):
+	case root.onHost || len(tree.files) > 0 || (err != nil && !errors.Is(err, fs.ErrNotExist)):
 		t.note(root.key(), root.name, "became the volume "+name+", an empty directory; no files were copied")
 	default:
 		t.note(root.key(), root.name, "holds no files, and became the volume "+name)

@@ -211,7 +211,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		t.Run(r.name, func(t *testing.T) {
 			got := r.run(t).refusals
-			if !strings.Contains(got, r.want) || r.secret != "" && strings.Contains(got, r.secret) {
+			if !strings.Contains(got, r.want) || (r.secret != "" && strings.Contains(got, r.secret)) {
 				t.Errorf("want %q, got:\n%s", r.want, got)
 			}
 		})

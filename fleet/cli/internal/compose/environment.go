@@ -41,7 +41,7 @@ func (t *translator) markedSecret(name string) bool {
 }
 
 func (t *translator) isSecretVariable(name, value string) bool {
-	return t.markedSecret(name) && value != "" || secretName.MatchString(name) && !harmless.MatchString(value)
+	return (t.markedSecret(name) && value != "") || (secretName.MatchString(name) && !harmless.MatchString(value))
 }
 
 // collectSecretValues finds the values that must not appear in clear text under any other name either.
@@ -113,8 +113,8 @@ func (t *translator) isSecretWord(words []string, i int) bool {
 	if i > 0 && (!assigns || !strings.HasPrefix(flag, "-")) {
 		flag, value = words[i-1], words[i]
 	}
-	isFlag := strings.HasPrefix(flag, "-") && !strings.ContainsAny(flag, "= ") && secretName.MatchString(flag) || loginFlag.MatchString(flag) && login.MatchString(value)
-	if t.holdsSecret(words[i]) || isFlag && !harmless.MatchString(value) && !strings.HasPrefix(value, "--") {
+	isFlag := (strings.HasPrefix(flag, "-") && !strings.ContainsAny(flag, "= ") && secretName.MatchString(flag)) || (loginFlag.MatchString(flag) && login.MatchString(value))
+	if t.holdsSecret(words[i]) || (isFlag && !harmless.MatchString(value) && !strings.HasPrefix(value, "--")) {
 		return true
 	}
 	// A script, as after sh -c, is judged by its own words. Those that name a variable hold no secret themselves.

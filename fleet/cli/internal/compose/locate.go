@@ -86,7 +86,7 @@ func child(n *yaml.Node, name string, seen map[*yaml.Node]bool) (key, value *yam
 	}
 	if n.Kind == yaml.MappingNode {
 		for pair := range slices.Chunk(n.Content, 2) {
-			if pair[0].Value == wanted || pair[0].Value == "target" && names(pair[1].Value) {
+			if pair[0].Value == wanted || (pair[0].Value == "target" && names(pair[1].Value)) {
 				return pair[0], pair[1]
 			} else if pair[0].Value == "<<" {
 				further = append(further, pair[1])

@@ -151,7 +151,7 @@ func (t *translator) recordCall(to *service, in setting, c call) {
 		return
 	}
 	to.calledPorts = append(to.calledPorts, types.ServicePortConfig{Target: uint32(number)})
-	if c.scheme == "udp" || strings.HasSuffix(c.before, "syslog:server=") || upstream && listensOnUDP.MatchString(in.content) {
+	if c.scheme == "udp" || strings.HasSuffix(c.before, "syslog:server=") || (upstream && listensOnUDP.MatchString(in.content)) {
 		to.calledPorts = append(to.calledPorts, types.ServicePortConfig{Target: uint32(number), Protocol: "udp"})
 	}
 	if (upstream || in.ofProxy) && to.proxiedAt == nil {

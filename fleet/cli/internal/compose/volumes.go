@@ -131,7 +131,7 @@ func (t *translator) tmpfs(s *service, entry string) {
 	var limit types.UnitBytes
 	for option := range strings.SplitSeq(options, ",") {
 		text, isSize := strings.CutPrefix(option, "size=")
-		if isSize && limit.DecodeMapstructure(text) == nil || slices.Contains([]string{"", "rw", "exec", "mode=1777"}, option) {
+		if (isSize && limit.DecodeMapstructure(text) == nil) || slices.Contains([]string{"", "rw", "exec", "mode=1777"}, option) {
 			continue
 		}
 		t.refuse(s.key("tmpfs"), fmt.Sprintf("%s: the option %s cannot be translated", target, option), "keep only size")

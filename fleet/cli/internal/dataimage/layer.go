@@ -120,7 +120,7 @@ func (d *Directory) writeEntry(archive *tar.Writer, e entry) error {
 	}
 	defer func() { _ = file.Close() }() // only read
 	n, err := io.Copy(archive, file)
-	if errors.Is(err, tar.ErrWriteTooLong) || err == nil && n != e.sizeBytes {
+	if errors.Is(err, tar.ErrWriteTooLong) || (err == nil && n != e.sizeBytes) {
 		return errChanged()
 	}
 	return err

@@ -157,7 +157,7 @@ func (r row) address() (host string, port int) {
 }
 
 func (r row) checkArgs(args []string) {
-	if len(args) > 0 && !strings.HasPrefix(args[0], "-") || strings.ContainsAny(r.get(colArgs), `"'`) {
+	if (len(args) > 0 && !strings.HasPrefix(args[0], "-")) || strings.ContainsAny(r.get(colArgs), `"'`) {
 		r.fail(colArgs, "is not a list of flags", "write flags separated by spaces, without quotes, such as --vip auto")
 	}
 	for _, arg := range args {

@@ -244,7 +244,7 @@ func (s *site) checkMachine(m *machine, hub string) error {
 	f, name := m.facts, m.nodeName()
 	if f.member == inventory.Agent {
 		bothKnown := !f.token.IsZero() && !s.token.IsZero()
-		if bothKnown && f.token.ID() != s.token.ID() || !bothKnown && s.node(name) == nil {
+		if (bothKnown && f.token.ID() != s.token.ID()) || (!bothKnown && s.node(name) == nil) {
 			return cmp.Or(s.checkOwner(m, hub), remedy.Wrap(errors.New("the machine is an agent of another cluster"), moveMachine))
 		}
 		if err := s.checkOwner(m, hub); err != nil && !bothKnown {

@@ -337,7 +337,7 @@ func (r *run) install(ctx context.Context, m *machine, shell Shell) error {
 	switch {
 	case m.isMember() && !now.token.IsZero() && now.token.ID() == token.ID():
 		return nil // it was waiting for the peers that this run has installed
-	case m.isMember() || now.site != "" && now.site != m.Site:
+	case m.isMember() || (now.site != "" && now.site != m.Site):
 		return remedy.Wrap(errors.New("the machine was installed after it was inspected"), "check that no other row or person installs it, and run the command again")
 	}
 	out, err := runWithin(ctx, shell, installTimeout, installScript(r.installer, m.Machine, token))

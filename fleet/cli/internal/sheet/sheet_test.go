@@ -47,7 +47,7 @@ func TestFormsOfOneTable(t *testing.T) {
 		if len(table.Rows) != 1 || fmt.Sprint(table.Rows[0].Cells) != "[s1 Köln]" || strings.ToLower(fmt.Sprint(table.Header)) != "[site name]" {
 			t.Errorf("%s: got %+v", form.name, table)
 		}
-		if notes := strings.Join(table.Notes, ""); !strings.Contains(notes, form.note) || form.note == "" && notes != "" {
+		if notes := strings.Join(table.Notes, ""); !strings.Contains(notes, form.note) || (form.note == "" && notes != "") {
 			t.Errorf("%s: notes are %q, want %q", form.name, notes, form.note)
 		}
 	}

@@ -70,7 +70,7 @@ func Connect(ctx context.Context, t Target, hostKeys *HostKeys) (*Client, error)
 			return &Client{conn: conn, user: t.User, password: t.Password}, nil
 		case mismatch == nil && errors.Is(err, errFingerprint):
 			mismatch = err
-		case mismatch == nil || !errors.Is(err, errFingerprint) && !errors.As(err, &lacksType):
+		case mismatch == nil || (!errors.Is(err, errFingerprint) && !errors.As(err, &lacksType)):
 			return nil, err
 		}
 	}

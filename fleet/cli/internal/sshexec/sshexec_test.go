@@ -121,7 +121,7 @@ func connect(t *testing.T, target sshexec.Target, file string, acceptNew bool) (
 
 func wantError(t *testing.T, err error, text string) {
 	t.Helper()
-	if text == "" && err != nil || text != "" && (err == nil || !strings.Contains(err.Error(), text)) {
+	if (text == "" && err != nil) || (text != "" && (err == nil || !strings.Contains(err.Error(), text))) {
 		t.Errorf("got error %v, want %q", err, text)
 	}
 }

@@ -183,7 +183,7 @@ func forbidden(a admission.Attributes, err error) error {
 func (p *Plugin) mayDelete(ctx context.Context, a admission.Attributes) error {
 	resource := a.GetResource().GroupResource()
 	isRollout := resource == objects.Rollouts.GroupResource()
-	if !isRollout && resource != objects.Releases.GroupResource() || a.GetUserInfo().GetName() == user.APIServerUser {
+	if (!isRollout && resource != objects.Releases.GroupResource()) || a.GetUserInfo().GetName() == user.APIServerUser {
 		return nil
 	}
 	if a.GetName() == "" {
@@ -202,7 +202,7 @@ func (p *Plugin) mayDelete(ctx context.Context, a admission.Attributes) error {
 		release = r.Spec.Release
 	}
 	number, ok := history.ReleaseNumber(release)
-	if !ok || number < rollouts[0].Number && !history.New(rollouts, "").Needed()[release] {
+	if !ok || (number < rollouts[0].Number && !history.New(rollouts, "").Needed()[release]) {
 		return nil
 	}
 	return apierrors.NewForbidden(resource, a.GetName(),

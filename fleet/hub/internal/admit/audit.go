@@ -28,7 +28,7 @@ func (p *Plugin) Wrap(api http.Handler, toLeader func(http.Handler) http.Handler
 	steer := toLeader(p.audited(api))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name, ok := strings.CutPrefix(r.URL.Path, rolloutPath)
-		if !ok || name == "" || strings.Contains(name, "/") || r.Method != http.MethodPatch && r.Method != http.MethodPut {
+		if !ok || name == "" || strings.Contains(name, "/") || (r.Method != http.MethodPatch && r.Method != http.MethodPut) {
 			api.ServeHTTP(w, r)
 			return
 		}

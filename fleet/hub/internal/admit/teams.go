@@ -89,7 +89,7 @@ func MayTeamSteer(scope access.Scope, r *api.Rollout, next api.RolloutSpec) erro
 		return fmt.Errorf("a team promotes only the current wave: set spec.promote to %d", r.Status.Wave+1)
 	}
 	if n := r.Status.Wave; n < len(r.Spec.Waves) {
-		if wave := r.Spec.Waves[n]; wave.Approval || wave.Bake != nil && wave.Bake.Duration > 0 {
+		if wave := r.Spec.Waves[n]; wave.Approval || (wave.Bake != nil && wave.Bake.Duration > 0) {
 			return fmt.Errorf("wave %d has an approval or a bake time: wait, or ask the platform team to promote it", n+1)
 		}
 	}

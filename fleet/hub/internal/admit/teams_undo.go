@@ -34,7 +34,7 @@ func (p *Plugin) mayUndoNow(ctx context.Context, r *api.Rollout, to string) erro
 		ofTeam := slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == guard })
 		site := schedules.For(s.Labels, s.TimeZone).AtLevel(s.Capability)
 		waits := func(app string) bool { return !site.ForApp(window.AppName(r.Labels[api.LabelTeam], app)).Open(now) }
-		if ofTeam && (s.Hold != nil || slices.ContainsFunc(apps, waits) || len(apps) == 0 && waits("*")) {
+		if ofTeam && (s.Hold != nil || slices.ContainsFunc(apps, waits) || (len(apps) == 0 && waits("*"))) {
 			closed++
 		}
 	})

@@ -14,7 +14,7 @@ const expiryCriticalWithin = 7 * 24 * time.Hour
 // AppendCertificates appends the owner's certificates that a site reports as expiring.
 func AppendCertificates(found []Finding, site *api.Site, now time.Time) []Finding {
 	st := &site.Status
-	if st.Trade == nil || st.Phase != api.PhaseConnected && st.Phase != api.PhaseAway {
+	if st.Trade == nil || (st.Phase != api.PhaseConnected && st.Phase != api.PhaseAway) {
 		return found
 	}
 	for _, c := range st.Certificates {

@@ -116,7 +116,7 @@ func (s *State) newGrouping(now time.Time) *grouping {
 	}
 	for _, group := range s.Groups {
 		scope, window := group.Scope, joinWindow(group.Scope.Type)
-		if IsHalt(scope.Type) || scope.By != alone && now.Sub(group.Grew) < window && now.Sub(group.Opened) < growFor {
+		if IsHalt(scope.Type) || (scope.By != alone && now.Sub(group.Grew) < window && now.Sub(group.Opened) < growFor) {
 			g.growing[scope] = group
 		}
 		if now.Sub(group.Opened) >= window {

@@ -90,7 +90,7 @@ func (o *Outbox) Plan(receiver string, views []View, now time.Time) (changed boo
 			v.Severity = alertapi.Critical
 		}
 		escalated := v.Severity != last.View.Severity
-		if !waiting[v.ID] && (escalated || v.Digest != last.View.Digest && now.Sub(last.At) >= joinWindow(v.Type)/2) {
+		if !waiting[v.ID] && (escalated || (v.Digest != last.View.Digest && now.Sub(last.At) >= joinWindow(v.Type)/2)) {
 			enqueue(Message{Event: Updated, View: v, FirstLabels: last.FirstLabels, Escalated: escalated})
 		}
 	}

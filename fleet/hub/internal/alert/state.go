@@ -151,7 +151,7 @@ func (s *State) observe(found []Finding, now time.Time) (changed bool) {
 			continue
 		}
 		c := s.pending[f.Key]
-		if c == nil || f.Type == alertapi.SiteLost && !f.Since.Equal(c.Since) { // mayBeAwayFor applies to each absence
+		if c == nil || (f.Type == alertapi.SiteLost && !f.Since.Equal(c.Since)) { // mayBeAwayFor applies to each absence
 			c = &candidate{first: now}
 			s.pending[f.Key] = c
 		} else if f.Critical && !c.Critical {

@@ -34,7 +34,7 @@ func TestEveryChangeOfCauseIsSent(t *testing.T) {
 		w.run(70 * time.Second)
 		told := false
 		for _, m := range w.got {
-			told = told || m.Event != "resolved" && strings.Contains(m.View.Summary, cause)
+			told = told || (m.Event != "resolved" && strings.Contains(m.View.Summary, cause))
 		}
 		if !told {
 			t.Fatalf("change %d, to %s: %+v", i, cause, w.got)

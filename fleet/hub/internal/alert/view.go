@@ -80,7 +80,7 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 		if m.Critical {
 			v.Severity = alertapi.Critical
 		}
-		if v.Since.IsZero() || !m.Since.IsZero() && m.Since.Before(v.Since) {
+		if v.Since.IsZero() || (!m.Since.IsZero() && m.Since.Before(v.Since)) {
 			v.Since = m.Since
 		}
 		if m.Site != lastSite {
@@ -107,7 +107,7 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 		v.Subject = v.Problems[0].Subject
 	}
 	v.Summary, v.Remedy, v.Path = summary(&v.Alert, g.Scope), remedy(&v.Alert), path(&v.Alert)
-	if v.Count == 1 && ownRemedy != "" || locked == v.Count {
+	if (v.Count == 1 && ownRemedy != "") || locked == v.Count {
 		v.Remedy = ownRemedy
 	} else if locked > 0 {
 		v.Remedy = lockedRemedy + " For the others: " + v.Remedy

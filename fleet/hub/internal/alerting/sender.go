@@ -95,13 +95,13 @@ func (s *sender) round(ctx context.Context, w work) {
 		s.note(*err, 0, false)
 	}
 	s.stored.dirty = record.Plan(string(r.UID), w.views, now) || s.stored.dirty
-	due := len(record.Queue) > 0 || record.Failures > 0 && (record.Misconfigured || r.Spec.Alertmanager != nil) ||
-		now.Sub(s.checkedAt) >= notify.RefreshEvery || len(record.Resolutions) > 0 && now.Sub(s.checkedAt) >= resolveEvery
+	due := len(record.Queue) > 0 || (record.Failures > 0 && (record.Misconfigured || r.Spec.Alertmanager != nil)) ||
+		now.Sub(s.checkedAt) >= notify.RefreshEvery || (len(record.Resolutions) > 0 && now.Sub(s.checkedAt) >= resolveEvery)
 	due = due && !now.Before(record.RetryAt)
 	// The queue is stored first, so that a message has the same ID after a crash. Among replicas that write is also a
 	// fence: a leader that was frozen and replaced cannot write, and must not send what it remembers.
 	replicated := s.cfg.Sites.Shared()
-	s.stored.dirty = s.stored.dirty || due && replicated
+	s.stored.dirty = s.stored.dirty || (due && replicated)
 	s.stored.save(ctx, record)
 	if replicated && s.stored.failing {
 		return

@@ -24,7 +24,7 @@ func AuditWrites(next http.Handler, gate *Gate, record Recorder) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		verb := verbs[r.Method]
 		resource, name := fleetObject(r.URL.Path)
-		if verb == "" || resource == "" || resource == "rollouts" && verb == "update" || r.URL.Query().Has("dryRun") {
+		if verb == "" || resource == "" || (resource == "rollouts" && verb == "update") || r.URL.Query().Has("dryRun") {
 			next.ServeHTTP(w, r) // package admit records the steering of rollouts
 			return
 		}
@@ -58,7 +58,7 @@ func AuditWrites(next http.Handler, gate *Gate, record Recorder) http.Handler {
 // fleetObject reads /apis/GROUP/VERSION/RESOURCE/NAME for the fleet's groups.
 func fleetObject(path string) (resource, name string) {
 	parts := strings.Split(strings.Trim(path, "/"), "/")
-	if len(parts) < 4 || parts[0] != "apis" || parts[1] != api.GroupName && parts[1] != api.InventoryVersion.Group {
+	if len(parts) < 4 || parts[0] != "apis" || (parts[1] != api.GroupName && parts[1] != api.InventoryVersion.Group) {
 		return "", ""
 	}
 	if len(parts) > 4 {

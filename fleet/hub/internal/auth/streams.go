@@ -55,7 +55,7 @@ func (u *Tokens) Guard(next http.Handler) http.Handler {
 func (u *Tokens) awaitLoss(ctx context.Context, token string, began user.Info) {
 	for range loop.NowAndEvery(ctx, streamCheckEvery) {
 		now, err := u.user(ctx, token)
-		if errors.Is(err, sites.ErrBadToken) || err == nil && !covers(now, began) {
+		if errors.Is(err, sites.ErrBadToken) || (err == nil && !covers(now, began)) {
 			return
 		}
 	}

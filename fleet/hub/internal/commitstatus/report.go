@@ -46,7 +46,7 @@ func update(report api.CommitStatusReport, f facts) api.CommitStatusReport {
 			c = judge(c, f.rollouts[c.Release])
 		}
 		unfinished := !c.Final && (c.State == api.CommitRollingOut || c.State == api.CommitHalted)
-		if i < recentCommits || (unfinished || isPending(c)) && len(report.Commits) < maxCommits {
+		if i < recentCommits || ((unfinished || isPending(c)) && len(report.Commits) < maxCommits) {
 			report.Commits = append(report.Commits, c)
 		}
 	}

@@ -30,7 +30,7 @@ func judge(was api.ReportedCommit, rollouts []*api.Rollout) api.ReportedCommit {
 	expired := i < 0 && was.Rollout != ""
 	// A later commit's fix lifts a halt, which must not turn the broken commit green.
 	fixedLater := i >= 0 && isFailure(was.State) && len(rollouts[i].Status.Replaced) > 0
-	if fixedLater || expired && was.State != api.CommitRollingOut {
+	if fixedLater || (expired && was.State != api.CommitRollingOut) {
 		was.Final = true
 		return was
 	}

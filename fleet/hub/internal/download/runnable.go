@@ -25,7 +25,7 @@ func checkRunnable(file io.ReaderAt, arch string) error {
 		settings[s.Key] = s.Value
 	}
 	switch command := path.Base(info.Path); {
-	case settings["GOOS"] != "linux" || arch != "" && settings["GOARCH"] != arch:
+	case settings["GOOS"] != "linux" || (arch != "" && settings["GOARCH"] != arch):
 		return fmt.Errorf("it was built for %s/%s", settings["GOOS"], settings["GOARCH"])
 	case slices.Contains([]string{"atoll-client", "atoll-agent", "atoll-demo"}, command):
 		return fmt.Errorf("it is %s", command)

@@ -110,7 +110,7 @@ func (b *builder) redefines(app *repo.App) bool {
 	case !existed, before.Placement != after.Placement, conflict(before.Bundles, after.Bundles):
 		return true
 	case b.Regions:
-		return conflict(before.Unused, after.Unused) || len(before.Bundles)+len(before.Unused) == 0 && len(after.Unused) > 0
+		return conflict(before.Unused, after.Unused) || (len(before.Bundles)+len(before.Unused) == 0 && len(after.Unused) > 0)
 	}
 	release, _ := api.SplitRolloutName(b.Parent[app.Name])
 	return release > b.History.Newest()
@@ -128,7 +128,7 @@ func (b *builder) compareSites() error {
 	newBundle := func(a render.AppAt) bool { return !known[a.Digest] && !b.changed[a.App] }
 	err := b.State.EachSite(func(s *sites.Seat) {
 		stranded = stranded || b.isStranded(s)
-		if files[s.Site] && !history.AssignmentOf(s).Empty() || !files[s.Site] && slices.ContainsFunc(b.Rendered.Sites[s.Site], newBundle) {
+		if (files[s.Site] && !history.AssignmentOf(s).Empty()) || (!files[s.Site] && slices.ContainsFunc(b.Rendered.Sites[s.Site], newBundle)) {
 			suspects[s.Site] = true
 		}
 	})

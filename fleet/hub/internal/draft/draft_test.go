@@ -88,7 +88,7 @@ func TestMovedObjects(t *testing.T) {
 			{Name: "printer", Change: "removed", Deleted: []render.Removal{{Object: deployment, Sites: 1, Held: row.held}}},
 			{Name: "till", Change: row.change, Added: []string{deployment}},
 		}}, row.last)
-		if row.want == "" && err != nil || row.want != "" && !strings.Contains(fmt.Sprint(err), row.want) {
+		if (row.want == "" && err != nil) || (row.want != "" && !strings.Contains(fmt.Sprint(err), row.want)) {
 			t.Errorf("%s: %v", row.name, err)
 		}
 	}

@@ -20,7 +20,7 @@ type note struct {
 // noteEarlier describes the rollouts that are unfinished or stopped.
 func (b *builder) noteEarlier(plan *Plan) {
 	for _, r := range slices.Backward(b.History.Active) {
-		if r.Approves() || r.IsEmpty() || r.Policy.Immediate && !r.Policy.Stopped() {
+		if r.Approves() || r.IsEmpty() || (r.Policy.Immediate && !r.Policy.Stopped()) {
 			continue
 		}
 		owner := r.Team

@@ -67,7 +67,7 @@ func (b *builder) changedApps() []*repo.App {
 // sites what the author has just taken back.
 func (b *builder) waitsFor(owner *history.Rollout, app string) bool {
 	// An owner that is done in a region may be in progress at the parent, whose undo must still find it.
-	return owner != nil && (owner.InProgress() || b.Parent[app] != "" && owner.Approves()) && !b.reverts[app]
+	return owner != nil && (owner.InProgress() || (b.Parent[app] != "" && owner.Approves())) && !b.reverts[app]
 }
 
 // withMain moves to the end the draft that gets the release's name: that of the platform's apps with the fleet's
@@ -79,7 +79,7 @@ func (b *builder) withMain(drafts []*Draft) []*Draft {
 		if d.parent != "" && d.parent != b.Seed && b.History.Newest() != "" {
 			continue // at the parent, the release's name stands for another change
 		}
-		if fits && (main == nil || d.parent > main.parent || d.parent == main.parent && main.Behind != nil && d.Behind == nil) {
+		if fits && (main == nil || d.parent > main.parent || (d.parent == main.parent && main.Behind != nil && d.Behind == nil)) {
 			main = d
 		}
 	}
@@ -98,7 +98,7 @@ func (b *builder) addCandidates(d *Draft) {
 			if !slices.Contains(d.Apps, app.name) {
 				continue
 			}
-			changes = changes || app.changes || d.Behind != nil && app.awaited
+			changes = changes || app.changes || (d.Behind != nil && app.awaited)
 			member = member || changes || app.trying
 			candidate.Tries, candidate.Untried = candidate.Tries || app.exposed, candidate.Untried || app.untried
 			if app.failed && (!app.trying || d.Repeats != nil) {

@@ -18,7 +18,7 @@ func CheckMoves(fleet *repo.Fleet, plan render.Plan, newest history.Bundles) err
 	for _, now := range plan.Apps {
 		i := slices.IndexFunc(fleet.Apps, func(a *repo.App) bool { return a.Name == now.Name })
 		for _, before := range plan.Apps {
-			if before.Change != "removed" || i < 0 || now.Change != "new" && len(newest[before.Name]) == 0 {
+			if before.Change != "removed" || i < 0 || (now.Change != "new" && len(newest[before.Name]) == 0) {
 				continue
 			}
 			at := slices.IndexFunc(before.Deleted, func(d render.Removal) bool {

@@ -136,7 +136,7 @@ func (w *world) report(s *shop) {
 			waiting--
 		}
 	}
-	if waiting > 0 || s.Hold != nil && a.hold == nil {
+	if waiting > 0 || (s.Hold != nil && a.hold == nil) {
 		s.ActivatedAt = w.now
 	}
 	if a.settled() {

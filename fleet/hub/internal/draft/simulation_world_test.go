@@ -379,7 +379,7 @@ func (w *world) reconcile(crash bool) {
 					if w.fixedDraw && len(before) > 0 && content != before[app] && !r.Covers(app) {
 						w.fail("%s gets %s from %s, which does not own the app", name, content, r.Name)
 					}
-					w.overridden[content] = w.overridden[content] || r.Spec.Override && r.Covers(app)
+					w.overridden[content] = w.overridden[content] || (r.Spec.Override && r.Covers(app))
 				}
 				observed.Assigned(h, name, a, w.now)
 			}

@@ -33,7 +33,7 @@ func (b *builder) stopOf(app string) (*history.Rollout, error) {
 		}
 		for _, later := range unstopped {
 			resumed, err := b.repeats(later, app)
-			if err != nil || resumed && !later.Queued() {
+			if err != nil || (resumed && !later.Queued()) {
 				return nil, err
 			}
 		}

@@ -6,7 +6,7 @@ import (
 
 // Team returns the team that may steer the draft's rollout, or "".
 func (d *Draft) Team() string {
-	if d.Repeats != nil && d.Repeats.Team != d.owner || d.Repeats == nil && !d.teamSteers {
+	if (d.Repeats != nil && d.Repeats.Team != d.owner) || (d.Repeats == nil && !d.teamSteers) {
 		return ""
 	}
 	return d.owner

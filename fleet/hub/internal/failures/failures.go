@@ -125,7 +125,7 @@ func (s *Service) addRegions(ctx context.Context, to *rolloutstore.Failures, of 
 		}
 		to.Full = to.Full || there.Full
 		for _, f := range there.Items {
-			if f.Message = wire.OneLine(f.Message); answer.Has(f.Site) && (f.App == "" || wire.ValidName(f.App) && of.Brought(f.App)) {
+			if f.Message = wire.OneLine(f.Message); answer.Has(f.Site) && (f.App == "" || (wire.ValidName(f.App) && of.Brought(f.App))) {
 				to.Items = append(to.Items, f)
 			}
 		}

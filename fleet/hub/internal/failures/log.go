@@ -35,7 +35,7 @@ func (s *Service) logHandler(sites http.Handler) route.Func[*failurelog.Excerpt]
 		query := r.URL.Query()
 		name, app, bundle := query.Get("site"), query.Get("app"), wire.Digest(query.Get("bundle"))
 		_, err := time.Parse(time.RFC3339, query.Get("at"))
-		if err != nil || !wire.ValidName(name) || !wire.ValidName(app) || bundle != "" && !bundle.Valid() {
+		if err != nil || !wire.ValidName(name) || !wire.ValidName(app) || (bundle != "" && !bundle.Valid()) {
 			return nil, route.Fail(http.StatusBadRequest,
 				remedy.Wrap(errors.New("site, app, bundle or at is missing or invalid"), "take them from /v1/rollouts/NAME/failures"))
 		}
@@ -77,7 +77,7 @@ func excerptIn(status int, body []byte) (e failurelog.Excerpt) {
 	case status == 0:
 		e.Missing = "the site did not answer in time"
 	case status == http.StatusOK:
-		if json.Unmarshal(body, &e) != nil || len(e.Lines) == 0 && e.Missing == "" {
+		if json.Unmarshal(body, &e) != nil || (len(e.Lines) == 0 && e.Missing == "") {
 			return failurelog.Excerpt{Missing: tooOld}
 		}
 	case status == http.StatusNotFound, status == http.StatusForbidden && strings.Contains(refusal.Message, failurelog.HubPath):

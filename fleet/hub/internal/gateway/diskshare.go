@@ -23,7 +23,7 @@ var (
 func mayUnlock(site api.SiteStatus, disk diskkey.ID) (string, error) {
 	i := slices.IndexFunc(site.Nodes, func(n api.SiteNode) bool { return n.DiskID == string(disk) })
 	switch {
-	case i < 0 || disk == "" || site.Phase != api.PhaseAway && site.Phase != api.PhaseConnected:
+	case i < 0 || disk == "" || (site.Phase != api.PhaseAway && site.Phase != api.PhaseConnected):
 		return "", errUnknownDisk
 	case site.Phase == api.PhaseConnected:
 		return "", errSiteConnected

@@ -94,7 +94,7 @@ func (row *petitions) take(site string, plea diskkey.Plea, from string, now time
 func mayPetition(site api.SiteStatus, node string) error {
 	i := slices.IndexFunc(site.Nodes, func(n api.SiteNode) bool { return n.Name == node && n.Encryption != "" })
 	switch {
-	case i < 0 || site.Phase != api.PhaseAway && site.Phase != api.PhaseConnected:
+	case i < 0 || (site.Phase != api.PhaseAway && site.Phase != api.PhaseConnected):
 		return errUnknownDisk
 	case site.Phase == api.PhaseConnected && site.Nodes[i].Ready:
 		return errNodeIsReady

@@ -17,12 +17,12 @@ const refusalEvery = 5 * time.Minute
 // refused notes a refusal in the site's status. Without the note, the site looks as if it had lost power.
 func (g *Gateway) refused(ctx context.Context, r enrol.Refusal) {
 	site, ok := g.cfg.Sites.Remembered(r.Site)
-	if !ok || !r.Newer && site.Status.Phase != api.PhaseAway {
+	if !ok || (!r.Newer && site.Status.Phase != api.PhaseAway) {
 		return
 	}
 	now := time.Now().UTC().Truncate(time.Second)
 	if last := site.Status.Refused(now); last != nil {
-		if last.Newer && !r.Newer || last.Newer == r.Newer && now.Sub(last.LastSeen.Time) < refusalEvery {
+		if (last.Newer && !r.Newer) || (last.Newer == r.Newer && now.Sub(last.LastSeen.Time) < refusalEvery) {
 			return
 		}
 	}

@@ -78,7 +78,7 @@ func (g *Gateway) serveSpareApproval(w http.ResponseWriter, r *http.Request, who
 
 func (g *Gateway) isSiteAdmin(who user.Info, site string) bool {
 	scope := g.cfg.Gate.Scope(who)
-	return scope.Everywhere(access.Administer) || scope.Bounded() && g.cfg.Gate.MaySite(who, access.Administer, site) == nil
+	return scope.Everywhere(access.Administer) || (scope.Bounded() && g.cfg.Gate.MaySite(who, access.Administer, site) == nil)
 }
 
 func (g *Gateway) approveSpare(ctx context.Context, machine enrol.Waiting, others []enrol.Waiting, a hubapi.Approval, by string) (node string, err error) {

@@ -66,7 +66,7 @@ func (h *History) Queue(s *sites.Seat, r *Rollout, approved Assignment, contentO
 }
 
 func (h *History) advance(s *sites.Seat, r *Rollout, approved Assignment, contentOf ContentReader, now time.Time, queue bool) (a Assignment, ok bool, err error) {
-	if !Eligible(s) || h.outsideWindow(s, now) && !r.skipsWindows(s) {
+	if !Eligible(s) || (h.outsideWindow(s, now) && !r.skipsWindows(s)) {
 		return Assignment{}, false, nil
 	}
 	if a = AssignmentOf(s); a.Empty() { // a new site also needs the apps of the other rollouts
@@ -151,7 +151,7 @@ func (r *Rollout) closedAt(s *sites.Seat, given, now time.Time) bool {
 // site keeps its assignment. One that comes from an edit of the site after the stop stays.
 func (h *History) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a Assignment, ok bool, err error) {
 	current := AssignmentOf(s)
-	if r.IsEmpty() || r.Previous == "" && r.IsMain() { // nothing came before the very first release
+	if r.IsEmpty() || (r.Previous == "" && r.IsMain()) { // nothing came before the very first release
 		return Assignment{}, false, nil
 	}
 	if !Eligible(s) || r.acceptedBy(s) || editedSinceStop(r.Status, s.Edited, s.ToldAt) || !r.AssignedIn(current) {

@@ -58,12 +58,12 @@ func reportedState(states []sites.AppState, app string, likely int) (sites.AppSt
 
 // Assesses reports whether an app counts towards a site's verdict. An empty rollout reports on the edit of one site.
 func (r *Rollout) Assesses(app string) bool {
-	return r.Covers(app) && (r.Changed == nil || r.Changed[app]) || r.IsEmpty() && r.Changed[app]
+	return (r.Covers(app) && (r.Changed == nil || r.Changed[app])) || (r.IsEmpty() && r.Changed[app])
 }
 
 // acceptedBy reports whether a site has the rollout's apps as they are assigned, whatever else it has yet to fetch.
 func (r *Rollout) acceptedBy(s *sites.Seat) bool {
-	return Accepted(s) || s.ChangedApps != nil && !slices.ContainsFunc(s.ChangedApps, r.Covers)
+	return Accepted(s) || (s.ChangedApps != nil && !slices.ContainsFunc(s.ChangedApps, r.Covers))
 }
 
 // suspectsAt lists the rollout's apps that have failed at a site, or else those that have not settled there.
@@ -93,7 +93,7 @@ func (r *Rollout) busy(s *sites.Seat) bool {
 			return false
 		}
 		i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == a.App })
-		if s.Unfit[a.App] != "" || keptBack(s, a.App) || i >= 0 && s.States[i].Wait != "" && s.States[i].Wait != wire.WaitStaging {
+		if s.Unfit[a.App] != "" || keptBack(s, a.App) || (i >= 0 && s.States[i].Wait != "" && s.States[i].Wait != wire.WaitStaging) {
 			return false
 		}
 		if i < 0 {

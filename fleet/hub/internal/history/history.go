@@ -82,7 +82,7 @@ func (h *History) Resolve(name string) *Rollout {
 // Steer updates r with the spec of stored, a fresh read of the same rollout. It reports whether the target, the
 // hold, the override or the retries changed, in which case every site must be observed again.
 func (h *History) Steer(r, stored *Rollout) (retargeted bool) {
-	retargeted = stored.Policy.Undo != r.Policy.Undo || stored.Policy.Undo && stored.Spec.Undo != r.Spec.Undo
+	retargeted = stored.Policy.Undo != r.Policy.Undo || (stored.Policy.Undo && stored.Spec.Undo != r.Spec.Undo)
 	retargeted = retargeted || stored.Policy.Hold != r.Policy.Hold || stored.Spec.Override != r.Spec.Override || !r.sameRetries(stored)
 	r.Spec, r.Policy, r.SteeredBy = stored.Spec, stored.Policy, stored.SteeredBy
 	r.Repeats, r.AwaitsParent, r.parentStop = stored.Repeats, stored.AwaitsParent, stored.parentStop

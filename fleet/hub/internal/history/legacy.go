@@ -55,7 +55,7 @@ func (h *History) readLegacy() (cut string) {
 		if older(cut, r.Spec.Release) {
 			continue
 		}
-		if !adopted || r.Change != nil && r.Change.Adopted != nil && r.Change.Adopted.At != cut { // a crash cut the adoption short, or an older hub has led since
+		if !adopted || (r.Change != nil && r.Change.Adopted != nil && r.Change.Adopted.At != cut) { // a crash cut the adoption short, or an older hub has led since
 			r.Change = nil
 		}
 		if named[r.Number] == nil {
@@ -131,7 +131,7 @@ func (h *History) Unadopted() (rollouts []*Rollout) {
 	later := map[string]bool{} // apps that a newer rollout names
 	taken := func(app string) bool { return later[app] || !slices.Contains(main.teamApps, app) }
 	for _, r := range h.Rollouts {
-		if r != main && (r.Number == main.Number || r.Team != "" && r.Approves() && !slices.ContainsFunc(r.Spec.Apps, taken)) {
+		if r != main && (r.Number == main.Number || (r.Team != "" && r.Approves() && !slices.ContainsFunc(r.Spec.Apps, taken))) {
 			rollouts = append(rollouts, r)
 		}
 		for _, app := range r.Spec.Apps {
@@ -148,7 +148,7 @@ func (h *History) Adopt(r *Rollout, m Membership, apps []string, hasRegions bool
 	owned := r.Spec.Apps
 	if r.IsMain() {
 		owned = m.Changed
-		if r.Policy.Undo || hasRegions && !r.Approves() { // an undo took back all apps of a catch-all
+		if r.Policy.Undo || (hasRegions && !r.Approves()) { // an undo took back all apps of a catch-all
 			owned = slices.Concat(owned, apps)
 		}
 		owned = slices.DeleteFunc(slices.Clone(owned), func(app string) bool {

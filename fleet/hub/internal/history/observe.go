@@ -150,7 +150,7 @@ func (h *History) progressOf(s *sites.Seat, r *Rollout, unsettled bool) progress
 // deadlineAt returns when a site began to change the rollout's own apps, so that the pushes of other apps do not extend
 // the deadline. It returns the zero time if only the site's last assignment can tell.
 func (r *Rollout) deadlineAt(s *sites.Seat, given time.Time) time.Time {
-	if given.IsZero() || s.Edited || !Accepted(s) && s.ChangedApps == nil {
+	if given.IsZero() || s.Edited || (!Accepted(s) && s.ChangedApps == nil) {
 		return time.Time{}
 	}
 	for _, st := range s.States {

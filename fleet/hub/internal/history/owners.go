@@ -122,7 +122,7 @@ func (h *History) successor(release, app string) *Rollout {
 
 // SameContent reports whether an app is known to be the same in two releases.
 func (h *History) SameContent(app, a, b string) bool {
-	if owned, ok := h.spans[app]; a == b || ok && owned.has(a) && owned.has(b) {
+	if owned, ok := h.spans[app]; a == b || (ok && owned.has(a) && owned.has(b)) {
 		return true
 	}
 	return !older(a, h.floor) && !older(b, h.floor) && h.RolloutFor(a, app) == h.RolloutFor(b, app)
@@ -139,7 +139,7 @@ func (l *layout) rename(a Assignment, release string) Assignment {
 
 // set puts an app at a release. The app needs no override if the assignment's own release has the same content.
 func (l *layout) set(a Assignment, app, release string) {
-	if owned := l.spans[app]; release == a.Release || owned.has(release) && owned.has(a.Release) {
+	if owned := l.spans[app]; release == a.Release || (owned.has(release) && owned.has(a.Release)) {
 		delete(a.Overrides, app)
 	} else {
 		a.Overrides[app] = release

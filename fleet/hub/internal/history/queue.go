@@ -17,7 +17,7 @@ func (r *Rollout) Queued() bool { return r.Change != nil && r.Change.Queued }
 
 // InProgress reports whether the rollout is neither finished nor stopped, so that a newer change can wait for it.
 func (r *Rollout) InProgress() bool {
-	return r.AwaitsParent || !r.Status.State.Final() && !r.Policy.Stopped()
+	return r.AwaitsParent || (!r.Status.State.Final() && !r.Policy.Stopped())
 }
 
 // decideQueued starts a queued rollout once the owner of its apps has finished or is stopped.

@@ -35,8 +35,8 @@ func (n *retryResults) add(healthy, failed bool) {
 
 // stops applies the halt rule, without minSites: these sites have all failed once before.
 func (n retryResults) stops(h rollout.Halt) bool {
-	return n.failed > 0 && (h.Failures > 0 && n.failed >= h.Failures ||
-		h.FailedPercent > 0 && n.failed*100 >= h.FailedPercent*(n.trying+n.healthy+n.failed))
+	return n.failed > 0 && ((h.Failures > 0 && n.failed >= h.Failures) ||
+		(h.FailedPercent > 0 && n.failed*100 >= h.FailedPercent*(n.trying+n.healthy+n.failed)))
 }
 
 // retrying lists the sites of the rollout's requests by wave. Sites without a wave belong to the last one.
@@ -79,8 +79,8 @@ func (all Sites) planRetries(r *Rollout, i int, step *Step, now time.Time) {
 	busy, waiting, stopped := step.Status.Totals.Changing+len(step.Assign), 0, 0
 	for _, s := range list {
 		due, windows := s.rollouts[i].retry == retryDue, s.rollouts[i].schedule
-		awaited := s.reachable && (r.overrides() || s.hold == nil && openings.OpensWithin(windows, rollout.LongestWait))
-		if _, found := current[s.request]; !found && awaited && (due || !s.Healthy(i) && !failed[s.name]) {
+		awaited := s.reachable && (r.overrides() || (s.hold == nil && openings.OpensWithin(windows, rollout.LongestWait)))
+		if _, found := current[s.request]; !found && awaited && (due || (!s.Healthy(i) && !failed[s.name])) {
 			current[s.request] = s.wave
 		}
 		switch limit := r.Policy.Waves[s.wave].AtOnce; {

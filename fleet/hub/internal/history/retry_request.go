@@ -48,7 +48,7 @@ func (r *Rollout) CheckRetry(s *sites.Seat, named bool) error {
 func (r *Rollout) rolledBackAt(s *sites.Seat) bool {
 	return slices.ContainsFunc(s.States, func(st sites.AppState) bool {
 		runsEarlier := st.Bundle != "" && st.Bundle != st.Wanted
-		return r.Assesses(st.App) && (st.State == wire.StateRolledBack || st.TradeRollback || st.State == wire.StateDegraded && runsEarlier)
+		return r.Assesses(st.App) && (st.State == wire.StateRolledBack || st.TradeRollback || (st.State == wire.StateDegraded && runsEarlier))
 	})
 }
 

@@ -95,7 +95,7 @@ func ReleaseNumber(release string) (n int64, ok bool) {
 }
 
 // older reports whether release a came before b. No release comes before all.
-func older(a, b string) bool { return len(a) < len(b) || len(a) == len(b) && a < b }
+func older(a, b string) bool { return len(a) < len(b) || (len(a) == len(b) && a < b) }
 
 func newer(a, b string) string {
 	if older(a, b) {
@@ -180,7 +180,7 @@ func (r *Rollout) IsMain() bool { return r.Name == r.Spec.Release }
 func (r *Rollout) IsEmpty() bool { return r.Change != nil && len(r.Change.Apps) == 0 }
 
 // IsActive reports whether steering the rollout still has an effect.
-func (r *Rollout) IsActive() bool { return len(r.Apps) > 0 || r.names && r.IsEmpty() }
+func (r *Rollout) IsActive() bool { return len(r.Apps) > 0 || (r.names && r.IsEmpty()) }
 
 // Restarted returns Change.Restarted.
 func (r *Rollout) Restarted() string {
@@ -257,7 +257,7 @@ func (r *Rollout) nameIn(a Assignment) string {
 func (r *Rollout) AppAssignedIn(a Assignment, app string) bool {
 	if r.Policy.Undo {
 		current, target, owned := a.ReleaseOf(app), r.targetIn(a, app), r.layout.spans[app]
-		return current == target || owned.has(current) && owned.has(target)
+		return current == target || (owned.has(current) && owned.has(target))
 	}
 	return !r.Queued() && r.layout.spans[app].has(a.ReleaseOf(app))
 }

@@ -37,7 +37,7 @@ func (r *Rollout) WithdrawsEdit(s *sites.Seat, withdrawn bool) bool {
 	case !r.Policy.Hold || r.AwaitsParent:
 		return false
 	}
-	return withdrawn || r.CanHoldEdit() && len(r.activatedAt(s)) == 0
+	return withdrawn || (r.CanHoldEdit() && len(r.activatedAt(s)) == 0)
 }
 
 // activatedAt lists the edit's apps for which the site has no change waiting.
@@ -58,7 +58,7 @@ func (h *History) ReassignEdited(s *sites.Seat, r *Rollout, now time.Time) (a As
 		return Assignment{}, false
 	}
 	a, ok = h.Reassign(s, false, h.Approved(), now)
-	if !ok || !r.Policy.Undo || !Stages(s) || Ahead(s) || a.Terms.Schedule == nil && s.Hold == nil {
+	if !ok || !r.Policy.Undo || !Stages(s) || Ahead(s) || (a.Terms.Schedule == nil && s.Hold == nil) {
 		return a, ok
 	}
 	for _, app := range r.activatedAt(s) {

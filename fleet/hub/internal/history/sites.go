@@ -89,7 +89,7 @@ func (all Sites) Decide(h *History, i int, now time.Time) Step {
 			return Step{Lift: true}
 		}
 	}
-	if halted := step.Status.State == rollout.Halted; halted || r.Policy.Hold && !r.Policy.Undo {
+	if halted := step.Status.State == rollout.Halted; halted || (r.Policy.Hold && !r.Policy.Undo) {
 		for name, s := range all {
 			// A hold needs this only for older sites; Terms withholds the release from the others.
 			if s.rollouts[i].unaccepted && s.eligible && (halted || !s.stages) && !editedSinceStop(step.Status, s.edited, s.assignedAt) {
@@ -129,7 +129,7 @@ func (all Sites) failedApps(r *Rollout, i int, failed []string) []string {
 
 // Earlier returns the earlier of two times, where zero means never.
 func Earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a
@@ -178,7 +178,7 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time, b *planBuffers) (na
 		}
 		p := s.rollouts[i]
 		// A new name would take a site that is ahead back to the hub's backup, outside all waves.
-		leftAlone := !s.eligible || s.ahead && p.assigned || s.restored && r.IsEmpty()
+		leftAlone := !s.eligible || (s.ahead && p.assigned) || (s.restored && r.IsEmpty())
 		input[n] = rollout.Site{
 			Wave: wave, Reachable: s.reachable, Since: s.since, Held: leftAlone,
 			Told: p.assigned, ToldAt: cmp.Or(p.deadlineAt, s.assignedAt), Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,

@@ -37,7 +37,7 @@ func (h *History) stagingOf(s *sites.Seat, r *Rollout, assigned bool) staging {
 	case r.Spec.Override || len(s.States) == 0:
 		return staging{}
 	default:
-		changes := len(gated) > 0 || member && !r.IsEmpty() // any other site gets only the release's name
+		changes := len(gated) > 0 || (member && !r.IsEmpty()) // any other site gets only the release's name
 		return staging{queue: changes && (s.Hold != nil || h.ScheduleOf(s) != nil)}
 	}
 }
@@ -102,7 +102,7 @@ func (r *Rollout) whileTold(s *sites.Seat) staging {
 			return staging{}
 		case st.Wait == wire.WaitStaging:
 			downloads = true
-			paused = paused || st.Paused && s.Terms.Gates[st.App].Activation != wire.ActivateNow
+			paused = paused || (st.Paused && s.Terms.Gates[st.App].Activation != wire.ActivateNow)
 		case st.Wait == wire.WaitDependency:
 			depends = true
 		case st.Wait == wire.WaitQueued, st.Wait == wire.WaitExpired: // for a moment, while the site asks the hub
@@ -169,7 +169,7 @@ func (s *Site) addStaging(in *rollout.Site, r *Rollout, p *progress, times *wind
 	in.Told = in.Told && !st.untold
 	in.Stage, in.Queue = st.stage, st.queue
 	closed := st.needsWindow && !openings.OpensWithin(p.schedule, 0)
-	in.Blocked = closed || st.notReady || st.needsWindow && !s.reachable
+	in.Blocked = closed || st.notReady || (st.needsWindow && !s.reachable)
 	switch {
 	case st.stuck && !p.givenAt.IsZero() && now.Sub(p.givenAt) > rollout.LongestWait:
 		in.Postponed = p.givenAt

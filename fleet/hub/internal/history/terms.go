@@ -23,7 +23,7 @@ func Accepted(s *sites.Seat) bool { return s.Accepted >= cmp.Or(s.AppsGeneration
 
 // AcceptedApp is Accepted for one app.
 func AcceptedApp(s *sites.Seat, app string) bool {
-	return Accepted(s) || s.ChangedApps != nil && !slices.Contains(s.ChangedApps, app)
+	return Accepted(s) || (s.ChangedApps != nil && !slices.Contains(s.ChangedApps, app))
 }
 
 // ScheduleOf returns a site's windows and freezes, or nil.
@@ -126,7 +126,7 @@ func (h *History) stoppedBeforeActivation(s *sites.Seat) (apps []string) {
 	// Staging can outlast the rollout that was stopped, and an undo does not reassign a suspended site.
 	stopped := func(r *Rollout) bool { return r != nil && r.Policy.Stopped() }
 	for _, st := range s.States {
-		if st.Wait == "" && AcceptedApp(s, st.App) || !h.stoppedAt(s.ReleaseOf(st.App), st.App) && !stopped(h.Owner(st.App)) {
+		if (st.Wait == "" && AcceptedApp(s, st.App)) || (!h.stoppedAt(s.ReleaseOf(st.App), st.App) && !stopped(h.Owner(st.App))) {
 			continue
 		}
 		if gate, keep := h.review(s, st.App, sites.Gate{}); keep && gate.Activation == wire.ActivateWithheld {
@@ -157,7 +157,7 @@ func activated(s *sites.Seat, app string) bool {
 	}
 	st := stateOf(s, app)
 	i := slices.IndexFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == app })
-	return s.Unfit[app] != "" || st.Wait == "" && (i < 0 || st.Wanted == s.Apps[i].Bundle)
+	return s.Unfit[app] != "" || (st.Wait == "" && (i < 0 || st.Wanted == s.Apps[i].Bundle))
 }
 
 // termsFor returns the terms with which r gives a site the assignment a. With queue, the site only stages r's apps.
@@ -168,7 +168,7 @@ func (h *History) termsFor(s *sites.Seat, r *Rollout, a Assignment, queue bool) 
 	t := h.currentTerms(s)
 	t.Jumps = h.jumpsAfter(s, a)
 	maps.DeleteFunc(t.Gates, func(app string, _ sites.Gate) bool { return r.Covers(app) })
-	if !queue && (!r.Policy.Undo && !r.Spec.Override || t.Schedule == nil && s.Hold == nil && !downloadPaused(s)) {
+	if !queue && ((!r.Policy.Undo && !r.Spec.Override) || (t.Schedule == nil && s.Hold == nil && !downloadPaused(s))) {
 		return &t
 	}
 	if r.Policy.Undo {
@@ -220,5 +220,5 @@ func (h *History) outsideWindow(s *sites.Seat, now time.Time) bool {
 
 // skipsWindows reports whether r goes ahead at an older site whatever its schedule says.
 func (r *Rollout) skipsWindows(s *sites.Seat) bool {
-	return r.overrides() || r.Policy.Undo && slices.ContainsFunc(r.Apps, func(app string) bool { return r.takesBack(s, app) })
+	return r.overrides() || (r.Policy.Undo && slices.ContainsFunc(r.Apps, func(app string) bool { return r.takesBack(s, app) }))
 }

@@ -96,7 +96,7 @@ func TestEditOfAnOlderSite(t *testing.T) {
 		s := stagedSite(2, "")
 		s.Capability, s.TimeZone, s.Phase = wire.CapabilityTraffic, "Europe/Oslo", row.phase
 		a, ok := h.Reassign(s, false, h.Approved(), row.now)
-		if due := (Sites{"oslo": h.Observe(s)}).InWindow(row.now)["oslo"]; ok != row.want || due != row.want || ok && !a.Terms.IsZero() {
+		if due := (Sites{"oslo": h.Observe(s)}).InWindow(row.now)["oslo"]; ok != row.want || due != row.want || (ok && !a.Terms.IsZero()) {
 			t.Errorf("%s at %s: assigned %t, due %t, terms %+v", row.phase, row.now, ok, due, a.Terms)
 		}
 	}

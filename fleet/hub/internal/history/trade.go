@@ -74,7 +74,7 @@ func (h *History) tradeAt(s *sites.Seat, r *Rollout) rollout.Trade {
 
 // searchAt returns the site's search, if that has a bearing on a rollout with progress p.
 func searchAt(s *sites.Seat, r *Rollout, p *progress) wire.Search {
-	if s.Trade == nil || p.verdict == rollout.Healthy && (p.givenAt.IsZero() || r.Spec.IgnoreVerdict) {
+	if s.Trade == nil || (p.verdict == rollout.Healthy && (p.givenAt.IsZero() || r.Spec.IgnoreVerdict)) {
 		return ""
 	}
 	return s.Trade.Search

@@ -113,7 +113,7 @@ func (c *Change) Targets() (previous, undo string) {
 // namedTarget returns where an undo to a release that a user has named takes an app. The user vouches for the main
 // rollout of that release, and not for unapproved content that the release merely contains.
 func (h *History) namedTarget(release, app string) string {
-	if r := h.RolloutFor(release, app); r == nil || r.Name == release || r.Covers(app) && r.Policy.Undo {
+	if r := h.RolloutFor(release, app); r == nil || r.Name == release || (r.Covers(app) && r.Policy.Undo) {
 		return release
 	}
 	return h.approvedAt(release, app)

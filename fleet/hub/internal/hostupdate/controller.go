@@ -105,7 +105,7 @@ func (c *Controller) reconcile(ctx context.Context, ctl client) (again time.Dura
 		for _, site := range d.ordered {
 			orders[site] = u
 		}
-		if m := c.members[string(u.UID)]; m == nil || d.status.Rollout.State != api.RolloutDone && !u.Spec.Hold || f.unfinished(m) {
+		if m := c.members[string(u.UID)]; m == nil || (d.status.Rollout.State != api.RolloutDone && !u.Spec.Hold) || f.unfinished(m) {
 			again = waitingEvery
 		}
 	}
@@ -152,7 +152,7 @@ func (c *Controller) assign(ctx context.Context, all []*api.Site, orders map[str
 	writes.SetLimit(writesAtOnce)
 	for _, site := range all {
 		u, has := orders[site.Name], hostorder.Order(site.Status.HostUpdate)
-		if u == nil && has == nil || u != nil && has != nil && has.ID == string(u.UID) {
+		if (u == nil && has == nil) || (u != nil && has != nil && has.ID == string(u.UID)) {
 			continue
 		}
 		writes.Go(func() error {

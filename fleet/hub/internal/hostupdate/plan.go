@@ -104,7 +104,7 @@ func (f *fleetView) assess(u *api.HostUpdate, m member) (rollout.Site, api.HostU
 	blocked, long := f.blocked(site)
 	s.Blocked = blocked != ""
 	// A site that has stopped between two steps gives up its slot, and needs one again to continue.
-	s.Told = st.State == hosts.Updating || !st.Withdrawn && s.Reachable && !s.Blocked
+	s.Told = st.State == hosts.Updating || (!st.Withdrawn && s.Reachable && !s.Blocked)
 	switch {
 	case s.Told && st.State == hosts.Postponed:
 		s.Stage, s.Postponed = rollout.Staged, s.ToldAt

@@ -61,7 +61,7 @@ func detail(u *api.HostUpdate, m *membership, f *fleetView, sees func(*api.Site)
 		v.Selector, v.Reason, v.Message = "", "", ""
 	}
 	for _, one := range m.Members {
-		if site := f.sites[one.Site]; sees == nil || site != nil && sees(site) {
+		if site := f.sites[one.Site]; sees == nil || (site != nil && sees(site)) {
 			_, line := f.assess(u, one)
 			line.Name = one.Site
 			v.Sites = append(v.Sites, line)

@@ -324,7 +324,7 @@ func TestStepsKeepTheirOrder(t *testing.T) {
 		p := h.now.Load().plan
 		for _, to := range phases {
 			next, err := p.advance(to, checktest.Must(readKeySet(h.dir)), time.Now())
-			if (remedy.Of(err) != "") != slices.Contains(row.refused, to) || to == row.at && next != p {
+			if (remedy.Of(err) != "") != slices.Contains(row.refused, to) || (to == row.at && next != p) {
 				t.Errorf("from %s to %s: %v", row.at, to, err)
 			}
 		}
@@ -366,7 +366,7 @@ func TestAForcedFinishListsTheSitesThatItLeftBehind(t *testing.T) {
 		"never connected":         {enrol.Site{}, false},
 	} {
 		got := pendingSite(row.known, &api.SiteStatus{}, p, now)
-		if row.want != (got != nil) || row.want && !strings.Contains(got[0].Remedy, "revoke --keep-token") {
+		if row.want != (got != nil) || (row.want && !strings.Contains(got[0].Remedy, "revoke --keep-token")) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

@@ -177,7 +177,7 @@ func decode(name string, data []byte) (*Plan, error) {
 
 func (p *Plan) check() error {
 	underWay := p.Phase == hubapi.RekeyStarted || p.Phase == hubapi.RekeySwitched
-	if p.ID == "" || !underWay && p.Phase != hubapi.RekeyFinished || underWay != (p.Old != nil) {
+	if p.ID == "" || (!underWay && p.Phase != hubapi.RekeyFinished) || underWay != (p.Old != nil) {
 		return fmt.Errorf("its ID or its keys do not fit the phase %.20q", p.Phase)
 	}
 	_, retiredErr := parseCertificates(p.RetiredCAs)

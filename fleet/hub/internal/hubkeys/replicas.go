@@ -41,7 +41,7 @@ func Reconcile(dir string, shared map[string][]byte, install func(files map[stri
 		return false, install(shared)
 	}
 	newest := theirs
-	if theirs == nil || own != nil && own.Changed.After(theirs.Changed) {
+	if theirs == nil || (own != nil && own.Changed.After(theirs.Changed)) {
 		newest = own
 	}
 	rest := maps.Clone(shared)

@@ -103,7 +103,7 @@ func (r Repository) keepChild(ctx context.Context, child ocispec.Descriptor, ofI
 func (r Repository) startGrace(ctx context.Context, tag string) error {
 	old, err := r.store.read(ctx, r.tagKey(tag))
 	d := digest.Digest(old)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && d.Validate() != nil { // a damaged tag must stay replaceable
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && d.Validate() != nil) { // a damaged tag must stay replaceable
 		return nil
 	}
 	if err != nil {

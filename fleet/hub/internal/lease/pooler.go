@@ -52,7 +52,7 @@ func sharesSessions(ctx context.Context, conns []*pgx.Conn) (bool, error) {
 		if err != nil {
 			return false, fmt.Errorf("query the database: %w", err)
 		}
-		if pid == pids[1-i] || pids[i] != 0 && pid != pids[i] {
+		if pid == pids[1-i] || (pids[i] != 0 && pid != pids[i]) {
 			return true, nil
 		}
 		pids[i] = pid

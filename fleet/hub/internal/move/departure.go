@@ -107,7 +107,7 @@ func (s *Service) answer(ctx context.Context, k known, key string, r sitemove.Re
 			return a, err
 		}
 	}
-	if d == nil || d.Key != key || r.Step == sitemove.Take && r.Epoch != d.Epoch {
+	if d == nil || d.Key != key || (r.Step == sitemove.Take && r.Epoch != d.Epoch) {
 		return a, nil
 	}
 	if !d.Taken {
@@ -167,7 +167,7 @@ func (s *Service) finish(ctx context.Context, k known, by string, order sitemove
 	}
 	d := k.departure
 	switch taken := d != nil && d.Taken; {
-	case taken && (d.Hub != order.Hub || k.enrolled() && k.identity.Key != d.Key):
+	case taken && (d.Hub != order.Hub || (k.enrolled() && k.identity.Key != d.Key)):
 		return refuse(fmt.Errorf("%s has left for %s, or has enrolled here again since", k.name, d.Hub), "see `atoll fleet site show %s`", k.name)
 	case taken:
 	case !k.enrolled():

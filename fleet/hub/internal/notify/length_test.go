@@ -34,7 +34,7 @@ func TestChatTextFitsDiscord(t *testing.T) {
 				end = fmt.Sprintf("- and %d more\nSince 2027-01-09 03:00 UTC.\nWhat to do: Look.%s", 12-listed, end)
 			}
 			length := len(utf16.Encode([]rune(body.Text)))
-			if length > 2000 || !strings.HasSuffix(body.Text, end) || name == "ordinary" && event == alert.Firing && listed < 5 {
+			if length > 2000 || !strings.HasSuffix(body.Text, end) || (name == "ordinary" && event == alert.Firing && listed < 5) {
 				t.Errorf("%s, %s: %d characters:\n%s", name, event, length, body.Text)
 			}
 		}

@@ -98,7 +98,7 @@ func (p *Parent) Recipients(ctx context.Context, team string) (map[string]string
 func (p *Parent) WithOldTokens(ctx context.Context) (names []string, err error) {
 	records, err := p.records(ctx)
 	for _, r := range records {
-		if r.HubKeys != p.cfg.HubKeys || r.HubID == "" && r.joined() {
+		if r.HubKeys != p.cfg.HubKeys || (r.HubID == "" && r.joined()) {
 			names = append(names, r.Name)
 		}
 	}

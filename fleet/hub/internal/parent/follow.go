@@ -108,7 +108,7 @@ func (f *follower) sync(ctx context.Context) (more bool, err error) {
 	if err := call(ctx, f.channel, http.MethodPost, r.name, regionapi.PathSync, nil, body, &report); err != nil {
 		return false, err
 	}
-	if report.Version != regionapi.Version || report.First && report.State == nil || max(len(report.Rows), len(report.Gone)) > regionapi.MaxRows {
+	if report.Version != regionapi.Version || (report.First && report.State == nil) || max(len(report.Rows), len(report.Gone)) > regionapi.MaxRows {
 		return false, errors.New("the region's report does not follow this hub's protocol")
 	}
 	if f.sent = request.Order; request.Order == nil && !report.First { // a region that has restarted needs the order again

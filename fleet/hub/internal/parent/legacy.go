@@ -75,6 +75,6 @@ func undoTakesOthers(h *history.History, o *api.Rollout, state *regionapi.State)
 		return o.Spec.Undo < r.Spec.Release && r.Spec.Release < has && slices.ContainsFunc(r.ChangedApps(), isOther)
 	})
 	return has > o.Spec.Release || slices.ContainsFunc(state.Rollouts, func(one regionapi.Rollout) bool {
-		return scope.Covers(&one) && (slices.ContainsFunc(one.Apps, isOther) || one.CatchAll && othersChanged)
+		return scope.Covers(&one) && (slices.ContainsFunc(one.Apps, isOther) || (one.CatchAll && othersChanged))
 	})
 }

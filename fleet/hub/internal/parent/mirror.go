@@ -35,7 +35,7 @@ func (m *mirror) apply(ctx context.Context, report *regionapi.Report) error {
 	}
 	rows, gone := map[string]regionapi.Row{}, slices.Clone(report.Gone)
 	for name, row := range m.waiting {
-		if holder, taken := m.store.Remembered(name); (!taken || !sites.Enrolled(holder) && live(row)) && len(rows) < regionapi.MaxRows {
+		if holder, taken := m.store.Remembered(name); (!taken || (!sites.Enrolled(holder) && live(row))) && len(rows) < regionapi.MaxRows {
 			rows[name] = row
 		}
 	}

@@ -34,7 +34,7 @@ func targetFor(all releases, r *region, own string) (target string) {
 	target = all.Rollouts[i].Spec.Release
 	for _, o := range all.Active {
 		// The apps that o still has can move only once the region has taken the replaced ones out of its rollout.
-		if !o.Approves() && (hasTurn(r, o) || o.Policy.Undo && own >= o.Spec.Release) {
+		if !o.Approves() && (hasTurn(r, o) || (o.Policy.Undo && own >= o.Spec.Release)) {
 			for _, successor := range o.Replaced {
 				target = max(target, all.Find(successor).Spec.Release)
 			}
@@ -103,7 +103,7 @@ func appendStop(stops []regionapi.Stop, stop regionapi.Stop) []regionapi.Stop {
 // undoOf completes a stop for an undone rollout. An adopted one names its target, as it did before the upgrade.
 func undoOf(all releases, o *history.Rollout, stop regionapi.Stop) regionapi.Stop {
 	stop.Kind, stop.To = regionapi.Undo, all.release(o.Spec.Undo)
-	stop.Default = o.Spec.Undo == "" || o.Spec.Undo == o.UndoTarget && o.Change.Adopted == nil
+	stop.Default = o.Spec.Undo == "" || (o.Spec.Undo == o.UndoTarget && o.Change.Adopted == nil)
 	return stop
 }
 
@@ -145,7 +145,7 @@ func reasonToWait(o *history.Rollout) string {
 func stopOfReplaced(all releases, r *region, o *history.Rollout, app string) regionapi.Stop {
 	how := all.StopOf(o, app)
 	// Once o has lost the app, neither a turn of its other apps nor their approval is evidence for this one.
-	if how == "" && (len(o.Apps) == 0 && hasTurn(r, o) || all.IsApproved(o.Spec.Release, app)) {
+	if how == "" && ((len(o.Apps) == 0 && hasTurn(r, o)) || all.IsApproved(o.Spec.Release, app)) {
 		return regionapi.Stop{}
 	}
 	stop := regionapi.Stop{Scope: all.scope(o, []string{app}), Kind: regionapi.Hold, Reason: reasonOf(o)}

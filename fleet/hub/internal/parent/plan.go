@@ -149,7 +149,7 @@ func standingOf(all releases, o *history.Rollout, r *region) standing {
 		s = standing{state: api.RolloutDone} // unless the rollout changes something there
 		scope := all.scope(o, o.Apps)
 		for i := range r.State.Rollouts {
-			if one := &r.State.Rollouts[i]; scope.Covers(one) || one.CatchAll && one.Name == o.Name {
+			if one := &r.State.Rollouts[i]; scope.Covers(one) || (one.CatchAll && one.Name == o.Name) {
 				s = slices.MaxFunc([]standing{standingIn(r.Name, one), s}, compareStandings)
 			}
 		}

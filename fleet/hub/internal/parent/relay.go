@@ -152,7 +152,7 @@ func (p *Parent) relay(w http.ResponseWriter, r *http.Request, region, prefix st
 		refuse(w, path, status, errNoRegion(region))
 		return
 	}
-	if r.Method != http.MethodGet && r.Method != http.MethodHead || r.Header.Get("Upgrade") != "" {
+	if (r.Method != http.MethodGet && r.Method != http.MethodHead) || r.Header.Get("Upgrade") != "" {
 		p.cfg.Audit("region.request", who.GetName(), "region", region, "verb", r.Method, "path", path)
 	}
 	var wg sync.WaitGroup

@@ -29,7 +29,7 @@ func (p *Parent) reconcile(ctx context.Context) error {
 		rollouts = nil // a hub without regions must not pay for them
 	}
 	all := releasesOf(rollouts, func(name string) string { return p.cfg.Catalog.Get(name).Commit })
-	if len(all.Unadopted()) > 0 || all.Newest() != "" && all.commitOf(all.Newest()) == "" {
+	if len(all.Unadopted()) > 0 || (all.Newest() != "" && all.commitOf(all.Newest()) == "") {
 		return nil // the hub is starting, and an order without its stops would lift them
 	}
 	stored := make([]map[string]turn, len(regions))

@@ -139,7 +139,7 @@ func (d *decider) choose(ctx context.Context, q pinning.Request, out *decision) 
 		out.Problem = "needs a signature, which the hub cannot check (" + unpinned + ")"
 		out.Remedy = "copy the image to the hub and sign it, or ask the hub's administrator to exempt its repository"
 	default:
-		tolerated := inherits || q.Idle && !mustSign && old.Digest == ""
+		tolerated := inherits || (q.Idle && !mustSign && old.Digest == "")
 		return lookup{required: !tolerated && !q.Unused && old.Problem == "", run: func(ctx context.Context) {
 			d.resolve(ctx, q, out)
 			if out.Problem != "" && tolerated {

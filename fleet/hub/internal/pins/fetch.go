@@ -49,7 +49,7 @@ func (s *Service) Fetch(ctx context.Context, image Image) error {
 			return err
 		}
 		for _, child := range m.Manifests {
-			if p := child.Platform; p == nil || p.OS == "linux" && (p.Architecture == "amd64" || p.Architecture == "arm64") {
+			if p := child.Platform; p == nil || (p.OS == "linux" && (p.Architecture == "amd64" || p.Architecture == "arm64")) {
 				manifests = append(manifests, child.Digest)
 			}
 		}

@@ -30,7 +30,7 @@ func TestFetchTakesThePlatformsOfNodes(t *testing.T) {
 	w.servesLayers.Store(true)
 	for i, status := range []int32{http.StatusUnauthorized, 0, http.StatusUnauthorized} {
 		w.status.Store(status)
-		if err := w.service.Fetch(ctx, images[0]); i == 0 && !errors.Is(err, imagestore.ErrUnauthorized) || i > 0 && err != nil {
+		if err := w.service.Fetch(ctx, images[0]); (i == 0 && !errors.Is(err, imagestore.ErrUnauthorized)) || (i > 0 && err != nil) {
 			t.Fatalf("attempt %d: %v", i, err)
 		}
 	}

@@ -90,7 +90,7 @@ func sizes(m imagestore.Manifest) map[wire.Digest]int64 {
 
 // forNodes reports whether some node could choose an entry of an index.
 func forNodes(p *ocispec.Platform) bool {
-	return p == nil || p.OS == "linux" && (p.Architecture == "amd64" || p.Architecture == "arm64" || p.Architecture == "arm")
+	return p == nil || (p.OS == "linux" && (p.Architecture == "amd64" || p.Architecture == "arm64" || p.Architecture == "arm"))
 }
 
 // imageConfig is the part of an image's configuration that a push checks.

@@ -69,7 +69,7 @@ func newWorld(t *testing.T) *world {
 	w.hub = imagestore.New(imagestore.Config{
 		Dir: t.TempDir(), Names: []string{"hub.test"},
 		Upstreams: func(ctx context.Context, host string) (*imagestore.Upstream, error) {
-			if host != w.upstream || !w.listed.Load() || team.From(ctx) != "" && team.From(ctx) != w.sharedWith {
+			if host != w.upstream || !w.listed.Load() || (team.From(ctx) != "" && team.From(ctx) != w.sharedWith) {
 				return nil, nil
 			}
 			return &imagestore.Upstream{Client: server.Client(), PlainHTTP: true}, nil

@@ -142,7 +142,7 @@ func (c *call) watch(o *metainternal.ListOptions, all runs.Pods) error {
 	c.w.Header().Set("Content-Type", "application/json")
 	for {
 		grants := c.Rules.Changed()
-		if since > all.Version || since != 0 && since < all.Oldest || c.Rules.Of(c.who).String() != c.scope.String() {
+		if since > all.Version || (since != 0 && since < all.Oldest) || c.Rules.Of(c.who).String() != c.scope.String() {
 			c.send([]event{{watch.Error, statusOf(apierrors.NewResourceExpired("too old resource version; list again"))}})
 			return nil
 		}

@@ -24,7 +24,7 @@ func (c *call) log() error {
 	if err != nil {
 		return err
 	}
-	if p.Progress.Attempts == 0 || !p.Progress.State.Final() && p.Progress.Started.IsZero() {
+	if p.Progress.Attempts == 0 || (!p.Progress.State.Final() && p.Progress.Started.IsZero()) {
 		return apierrors.NewBadRequest(strings.TrimSuffix(fmt.Sprintf("pod %s has no log: it is %s; %s", c.name, phaseOf(p.Progress), p.Progress.Message), "; "))
 	}
 	if !p.Progress.State.Final() {

@@ -67,7 +67,7 @@ func (c *call) createFrom(data []byte) error {
 	if err := decode(data, "Pod", &given); err != nil {
 		return err
 	}
-	if given.Namespace != "" && given.Namespace != c.namespace || c.name != "" && given.Name != c.name {
+	if (given.Namespace != "" && given.Namespace != c.namespace) || (c.name != "" && given.Name != c.name) {
 		return apierrors.NewBadRequest("the Pod's namespace or name differs from that of the request")
 	}
 	if given.Namespace = c.namespace; given.Name == "" && given.GenerateName != "" {

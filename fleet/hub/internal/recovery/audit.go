@@ -47,7 +47,7 @@ func auditOf(st *api.SiteStatus, now time.Time) audit {
 func (last audit) due(now audit) bool {
 	age := now.at.Sub(last.at)
 	return !now.phaseSince.Equal(last.phaseSince) || !now.missing.Equal(last.missing) || now.problem != last.problem ||
-		age >= reauditComplete || !now.missing.IsZero() && age >= reauditMissing
+		age >= reauditComplete || (!now.missing.IsZero() && age >= reauditMissing)
 }
 
 func (s *Service) runAudits(ctx context.Context) {
@@ -68,7 +68,7 @@ func (s *Service) auditBackups(ctx context.Context) (failure error) {
 	audits, leads := map[string]audit{}, s.cfg.Leads()
 	for _, row := range rows {
 		st := &row.Status
-		if st.Storage == nil || !st.Storage.BackupsAtHub || st.Hub != s.cfg.HubID && (st.Hub != "" || !leads) {
+		if st.Storage == nil || !st.Storage.BackupsAtHub || (st.Hub != s.cfg.HubID && (st.Hub != "" || !leads)) {
 			continue
 		}
 		if last := s.audits[row.Name]; !last.due(auditOf(st, s.cfg.Now())) {

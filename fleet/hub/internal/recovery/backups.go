@@ -47,7 +47,7 @@ func (s *Service) forgetTickets(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(records, func(r *record) bool { return r.Site != name && (r.To == name || r.From == name && !r.arrived()) }); i >= 0 {
+	if i := slices.IndexFunc(records, func(r *record) bool { return r.Site != name && (r.To == name || (r.From == name && !r.arrived())) }); i >= 0 {
 		return refuse(fmt.Errorf("the backups of %s hold the data of %s", name, records[i].Site),
 			"bring that data back first: atoll fleet site failback %s --last-backup", records[i].Site)
 	}

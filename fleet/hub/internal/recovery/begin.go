@@ -134,7 +134,7 @@ func (s *Service) draft(ctx context.Context, name, by string, last *record, q hu
 		r.Phase, r.OldKey, r.OldSettings = hubapi.WaitingForNodes, home.key, cmp.Or(r.OldSettings, home.settings)
 		r.OldCapability = home.capability
 	}
-	r.Encrypted = home.settings.Encrypts() || r.OldSettings.Encrypts() || last != nil && !last.ended() && last.Encrypted
+	r.Encrypted = home.settings.Encrypts() || r.OldSettings.Encrypts() || (last != nil && !last.ended() && last.Encrypted)
 	if r.Phase != hubapi.WaitingForNodes { // a dry run warns too
 		target, err := s.site(ctx, r.To)
 		if err != nil {
@@ -169,9 +169,9 @@ func withOptionsOf(last *record, q hubapi.NewRecovery) hubapi.NewRecovery {
 
 // changes reports whether a repeated request asks for something else.
 func changes(last, r *record, q hubapi.NewRecovery) bool {
-	return q.Token != "" && !last.arrived() || q.LastBackup && last.Handover && !last.Complete && !last.arrived() ||
-		!q.Before.IsZero() && !q.Before.Equal(last.Before) ||
-		len(q.Hosts) > 0 && !maps.Equal(r.Hosts, last.Hosts) || len(q.Skip) > 0 && !slices.Equal(q.Skip, last.Skip)
+	return (q.Token != "" && !last.arrived()) || (q.LastBackup && last.Handover && !last.Complete && !last.arrived()) ||
+		(!q.Before.IsZero() && !q.Before.Equal(last.Before)) ||
+		(len(q.Hosts) > 0 && !maps.Equal(r.Hosts, last.Hosts)) || (len(q.Skip) > 0 && !slices.Equal(q.Skip, last.Skip))
 }
 
 // cancel ends a recovery, and puts the failover before it in force again.
@@ -191,7 +191,7 @@ func (s *Service) cancel(ctx context.Context, name, by string, kind hubapi.Recov
 	if err != nil {
 		return nil, err
 	}
-	if r == nil || r.Kind != kind || r.arrived() && r.To == name && (r.Phase == hubapi.Done || r.Healthy.IsZero()) {
+	if r == nil || r.Kind != kind || (r.arrived() && r.To == name && (r.Phase == hubapi.Done || r.Healthy.IsZero())) {
 		return nil, refuse(fmt.Errorf("%s has no %s to cancel", name, kind), "see its state: atoll fleet site show %s", name)
 	}
 	if r.Phase == hubapi.WaitingForNodes { // such a token could put other nodes in the place of a site that works

@@ -67,7 +67,7 @@ func (s *Service) check(ctx context.Context, r *record, q hubapi.NewRecovery, so
 		return err
 	}
 	for _, other := range records {
-		if other.Site != r.Site && !other.ended() && (other.To == r.Site || other.From == r.Site && !other.arrived()) {
+		if other.Site != r.Site && !other.ended() && (other.To == r.Site || (other.From == r.Site && !other.arrived())) {
 			return refuse(fmt.Errorf("%s runs the apps of %s", r.Site, other.Site),
 				"move those first, with `atoll fleet site failback %[1]s` or `atoll fleet site failover %[1]s --to SITE`", other.Site)
 		}

@@ -108,7 +108,7 @@ func (s *Service) holdBlankSite(ctx context.Context, name, key string) error {
 	if err != nil || newest.Sealed == nil || newest.SiteKey == key {
 		return err
 	}
-	if last, err := read[record](ctx, s.store, kindEnded, name); err != nil || last != nil && last.TargetKey == key {
+	if last, err := read[record](ctx, s.store, kindEnded, name); err != nil || (last != nil && last.TargetKey == key) {
 		return err
 	}
 	old, oldErr := s.site(ctx, name)
@@ -137,7 +137,7 @@ func (s *Service) guestDesired(ctx context.Context, host, guest string) (none wi
 		r = r.Previous
 	}
 	// Only the owner's key, or the owner's word that there is no backup, releases a site's secrets to another.
-	if r == nil || r.To != host || host == guest || r.Phase != hubapi.Restoring && !r.arrived() {
+	if r == nil || r.To != host || host == guest || (r.Phase != hubapi.Restoring && !r.arrived()) {
 		return none, route.Fail(http.StatusForbidden, errors.New("this site is not to run the apps of that site"))
 	}
 	d, err := s.cfg.Sites.Desired(ctx, guest)

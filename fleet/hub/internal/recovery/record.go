@@ -55,7 +55,7 @@ func (r *record) arrived() bool { return r.Phase == hubapi.Starting || r.Phase =
 
 // ended reports whether no site has anything left to do for the record.
 func (r *record) ended() bool {
-	return r.Phase == hubapi.Cancelled || r.Phase == hubapi.Done && r.To == r.Site && !r.removes()
+	return r.Phase == hubapi.Cancelled || (r.Phase == hubapi.Done && r.To == r.Site && !r.removes())
 }
 
 // removes reports whether the former host is to delete its copy, which it does only if nothing can be lost.
@@ -65,7 +65,7 @@ func (r *record) removes() bool {
 
 // sourceStopped reports whether the apps have stopped, or are to stop, at the place that they leave.
 func (r *record) sourceStopped() bool {
-	return r.Complete || r.Phase != hubapi.WaitingForNodes && r.Phase != hubapi.WaitingForKey
+	return r.Complete || (r.Phase != hubapi.WaitingForNodes && r.Phase != hubapi.WaitingForKey)
 }
 
 func (r *record) sites() []string {
@@ -86,7 +86,7 @@ func (r *record) advance(source, target site, now time.Time) {
 			r.OldNodes = target.nodes
 		}
 		// Until blank nodes have reported, the status has the old ones or none, so plain disks would go unnoticed.
-		if target.key == r.OldKey || !target.connected || r.Encrypted && (target.nodes == r.OldNodes || target.nodes == "") {
+		if target.key == r.OldKey || !target.connected || (r.Encrypted && (target.nodes == r.OldNodes || target.nodes == "")) {
 			return
 		}
 		r.enter(hubapi.WaitingForKey)
@@ -116,7 +116,7 @@ func (r *record) take(from string, p wire.OrderProgress, source, target site, no
 		return
 	}
 	if r.Phase == hubapi.Done {
-		r.Removed = r.Removed || p.Action == wire.ActionRemove && p.Done
+		r.Removed = r.Removed || (p.Action == wire.ActionRemove && p.Done)
 		if p.Action == wire.ActionRun { // the guest's own site cannot report on its apps
 			if r.Text, r.Failing = p.Text, !p.Done; p.Done {
 				r.Text, r.Behind = "", p.Text

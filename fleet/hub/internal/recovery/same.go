@@ -48,7 +48,7 @@ func (s *Service) rolledBack(ctx context.Context, name string) (failed []wire.Ro
 		behind := st.Bundle != "" && st.Bundle != st.Wanted
 		// Where only variables differ, the failure is of the assigned values only if the site has received those.
 		ofValues := st.State == wire.StateRolledBack && row.Status.Generation == d.Generation
-		if i >= 0 && (ofValues || behind && (st.State == wire.StateRolledBack || st.State == wire.StateDegraded)) {
+		if i >= 0 && (ofValues || (behind && (st.State == wire.StateRolledBack || st.State == wire.StateDegraded))) {
 			failed = append(failed, wire.RolledBack{App: st.Name, Key: d.Apps[i].Key(), Reason: statustext.Parse(st.Text).Reason})
 		}
 	}
@@ -71,7 +71,7 @@ func differences(old *api.SiteNodeSettings, target site, appsRun bool) (warnings
 	}
 	for _, name := range wire.ReportedFlags() {
 		was, is, level := old.Flags[name], now.Flags[name], wire.FlagCapability(name)
-		unreported := level > target.capability || level > wire.CapabilityTrade && was == ""
+		unreported := level > target.capability || (level > wire.CapabilityTrade && was == "")
 		if was != is && name != "vip" && !unreported {
 			warnings = append(warnings, fmt.Sprintf("%s was %s on the old servers and is %s on the new ones", name, cmp.Or(was, "not set"), cmp.Or(is, "not set")))
 		}

@@ -241,7 +241,7 @@ func digestOf(orders []wire.Order) wire.Digest {
 func DesiredWithGuests(ctx context.Context, rows *sites.Store, name string) (*wire.Desired, error) {
 	d, err := rows.Desired(ctx, name)
 	row, known := rows.Remembered(name)
-	if !known || row.Status.Recovery == nil || err != nil && !errors.Is(err, sites.ErrNotFound) {
+	if !known || row.Status.Recovery == nil || (err != nil && !errors.Is(err, sites.ErrNotFound)) {
 		return d, err
 	}
 	if d == nil {

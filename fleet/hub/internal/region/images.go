@@ -17,7 +17,7 @@ func (r *Region) isParent(host string) bool {
 		return strings.EqualFold(strings.TrimSuffix(name, ":443"), strings.TrimSuffix(host, ":443"))
 	}
 	order := r.order.Load()
-	return same(r.cfg.parentHost) || order != nil && slices.ContainsFunc(order.Hosts, same)
+	return same(r.cfg.parentHost) || (order != nil && slices.ContainsFunc(order.Hosts, same))
 }
 
 // Upstream returns the way to the parent's registry if host names it, and otherwise nil. r may be nil.
@@ -37,7 +37,7 @@ type Images struct {
 // Hosts counts the parent's registry as the hub's own, because nodes cannot pull from there.
 func (i Images) Hosts(text string) bool {
 	named, err := reference.ParseNormalizedNamed(text)
-	return err == nil && i.Region.isParent(reference.Domain(named)) || i.Reader.Hosts(text)
+	return (err == nil && i.Region.isParent(reference.Domain(named))) || i.Reader.Hosts(text)
 }
 
 // Resolve takes the digest that the parent has pinned. A tag may move between the turns of two regions, and the later

@@ -48,7 +48,7 @@ func stoppedBefore(o *api.Rollout, release string) bool {
 // undoTarget returns where the parent's undo takes a rollout, or "".
 func undoTarget(o *api.Rollout, stop regionapi.Stop, has func(regionapi.Release) bool) string {
 	// A later target than the parent's has passed the waves of this region, but not those of the fleet.
-	if own := o.Status.DefaultUndo(); !has(stop.To) || stop.Default && own <= stop.To.Name {
+	if own := o.Status.DefaultUndo(); !has(stop.To) || (stop.Default && own <= stop.To.Name) {
 		return own
 	}
 	return stop.To.Name
@@ -63,7 +63,7 @@ func strongest(s regionapi.Steering, r *regionapi.Rollout) (found regionapi.Stop
 		}
 		spared := stop.SparesDone && r.State == api.RolloutDone
 		if stop.From == "" && stop.After == nil && r.Release != "" { // a stop of a later release, or the catch-all of a parent before 0.5
-			spared = spared || r.Release <= stop.To.Name || stop.Kind == regionapi.Hold && len(stop.Apps) == 0 && r.State == api.RolloutDone
+			spared = spared || r.Release <= stop.To.Name || (stop.Kind == regionapi.Hold && len(stop.Apps) == 0 && r.State == api.RolloutDone)
 		}
 		if stop.Kind == regionapi.Undo && s.Rollouts != nil && !undoesAll(s, r) {
 			stop.Kind = regionapi.Hold // until the release arrives that separates the apps
@@ -133,7 +133,7 @@ func steer(before *api.Rollout, r *regionapi.Rollout, s regionapi.Steering, rele
 		o.Spec.Override = false
 		mark(o, annotationOverride, "")
 	}
-	if o.Spec.Hold != before.Spec.Hold || o.Spec.Undo != before.Spec.Undo || was == regionapi.Wait && stop.Kind != "" {
+	if o.Spec.Hold != before.Spec.Hold || o.Spec.Undo != before.Spec.Undo || (was == regionapi.Wait && stop.Kind != "") {
 		if o.Spec.Reason = prose.Truncate(stop.Reason, 1000); stop.Kind == "" {
 			o.Spec.Reason = "the parent lets it go on"
 		}

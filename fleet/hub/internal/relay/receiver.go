@@ -38,7 +38,7 @@ func NewReceiver(signal, address, headersFile string) (*Receiver, error) {
 		return nil, nil
 	}
 	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || len(u.Path) < 2 {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" || len(u.Path) < 2 {
 		return nil, remedy.Wrap(fmt.Errorf("--%s-url is not an HTTP URL with a path", signal),
 			"write it like https://prometheus.example/api/v1/write for metrics, or https://collector.example/v1/logs for logs")
 	}

@@ -147,7 +147,7 @@ func series(millis int64, labels ...string) []byte {
 func wantStatus(t *testing.T, s *telemetrytest.Site, parts ...string) {
 	t.Helper()
 	status := s.Status()
-	if slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(status, p) }) || len(parts) == 0 && status != "" {
+	if slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(status, p) }) || (len(parts) == 0 && status != "") {
 		t.Errorf("the status is %q, want %q", status, parts)
 	}
 }

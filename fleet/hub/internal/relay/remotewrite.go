@@ -53,10 +53,10 @@ func (r *Relay) encodeMetrics(site string, b telemetry.Batch, plain []byte) (pay
 func checkLabels(labels []telemetry.Label) error {
 	named := false
 	for i, l := range labels {
-		if !model.LegacyValidation.IsValidLabelName(l.Name) || !utf8.ValidString(l.Value) || i > 0 && labels[i-1].Name >= l.Name {
+		if !model.LegacyValidation.IsValidLabelName(l.Name) || !utf8.ValidString(l.Value) || (i > 0 && labels[i-1].Name >= l.Name) {
 			return fmt.Errorf("%w: label %.60q is invalid or out of order", telemetry.ErrMalformed, l.Name)
 		}
-		named = named || l.Name == telemetry.NameLabel && model.LegacyValidation.IsValidMetricName(l.Value)
+		named = named || (l.Name == telemetry.NameLabel && model.LegacyValidation.IsValidMetricName(l.Value))
 	}
 	if !named {
 		return fmt.Errorf("%w: a series has no valid name", telemetry.ErrMalformed)

@@ -29,7 +29,7 @@ func (p *Publisher) CollectFetched(ctx context.Context, now time.Time, newest in
 	}
 	for i, entry := range p.cfg.Catalog.Recent(math.MaxInt) {
 		delete(unused, entry.Commit) // if the source is an archive, this is the only copy of the commit
-		if len(unused) == 0 || i >= newest && !inUse[entry.Name] {
+		if len(unused) == 0 || (i >= newest && !inUse[entry.Name]) {
 			continue
 		}
 		fleet, err := p.cfg.Catalog.Fleet(ctx, entry.Name)

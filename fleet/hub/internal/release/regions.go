@@ -47,7 +47,7 @@ func (r Regions) names(ctx context.Context) ([]string, string, error) {
 func (p *Publisher) keepOwnSites(ctx context.Context, fleet *repo.Fleet) (shared bool, err error) {
 	own := p.cfg.Regions.Own
 	regions, _, err := p.cfg.Regions.names(ctx)
-	if err != nil || own == "" && len(regions) == 0 {
+	if err != nil || (own == "" && len(regions) == 0) {
 		return false, err
 	}
 	fleet.Selectors = nil // one that matches no site here may match another hub's

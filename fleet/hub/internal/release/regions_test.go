@@ -26,7 +26,7 @@ func TestWhichHubOwnsADeclaredSite(t *testing.T) {
 		{"east", "west", own, true, ""},
 	} {
 		keep, warning := ownsSite(c.hub, []string{"east", "west"}, c.label, c.stored)
-		if keep != c.keep || !strings.Contains(warning, c.warning) || c.warning == "" && warning != "" {
+		if keep != c.keep || !strings.Contains(warning, c.warning) || (c.warning == "" && warning != "") {
 			t.Errorf("%+v: %t, %q", c, keep, warning)
 		}
 	}

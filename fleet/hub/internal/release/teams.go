@@ -50,7 +50,7 @@ func (p *Publisher) released(sourceName string) string {
 
 // isReleased reports whether the newest release has a source's commit. A region's head is the composed commit itself.
 func (p *Publisher) isReleased(sourceName, commit string) bool {
-	return commit == p.released(sourceName) || sourceName == objects.DefaultSource && commit == p.newestCommit()
+	return commit == p.released(sourceName) || (sourceName == objects.DefaultSource && commit == p.newestCommit())
 }
 
 // reconcileTeams releases the teams' heads that have no release. A team's failure goes into the status of its source,
@@ -69,8 +69,8 @@ func (p *Publisher) reconcileTeams(ctx context.Context, tx *desired.Tx) {
 		}
 		head, err := p.cfg.Repositories.Head(src)
 		attempt, last := failedHead{commit: head, platform: p.released(objects.DefaultSource)}, p.failed[src.Name]
-		if err == nil && (head == "" || p.isReleased(src.Name, head)) ||
-			last.commit == head && last.platform == attempt.platform && time.Now().Before(last.until) {
+		if (err == nil && (head == "" || p.isReleased(src.Name, head))) ||
+			(last.commit == head && last.platform == attempt.platform && time.Now().Before(last.until)) {
 			continue
 		}
 		if err == nil {

@@ -38,7 +38,7 @@ func (c *Controller) assign(ctx context.Context, r *history.Rollout, names []str
 
 // revertUnaccepted takes a stopped rollout back from the sites that have not accepted it. Resuming assigns it again.
 func (c *Controller) revertUnaccepted(ctx context.Context, r *history.Rollout, names []string) error {
-	if len(names) == 0 || r.Previous != "" && !c.cfg.Catalog.Has(r.Previous) {
+	if len(names) == 0 || (r.Previous != "" && !c.cfg.Catalog.Has(r.Previous)) {
 		return nil
 	}
 	contentOf := c.cfg.Catalog.BundlesReader(ctx)

@@ -117,7 +117,7 @@ func (c *Controller) explain(ctx context.Context, r *history.Rollout, names map[
 func commonImages(images *siteimages.Reader, variants []string) (common []string) {
 	for i, digest := range variants {
 		written, err := images.Written(digest)
-		if err != nil || i > 0 && !slices.Equal(written, common) {
+		if err != nil || (i > 0 && !slices.Equal(written, common)) {
 			return nil
 		}
 		common = written

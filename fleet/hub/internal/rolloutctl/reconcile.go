@@ -104,7 +104,7 @@ func (c *Controller) load(ctx context.Context) error {
 	superseded := h.Supersede(time.Now())
 	deferred := false // Reassign may have put off edits that it would now apply
 	c.update(func() {
-		deferred = c.askedEarly || c.history.Windows != nil && !c.history.Windows.Same(h.Windows)
+		deferred = c.askedEarly || (c.history.Windows != nil && !c.history.Windows.Same(h.Windows))
 		c.history, c.askedEarly = h, false
 	})
 	if deferred {

@@ -89,7 +89,7 @@ func choose(all []*api.Site, t target, scope access.Scope, need demand, taken ma
 	var able, unable []string
 	rooms, why := map[string]demand{}, map[string]string{}
 	for _, site := range all {
-		if t.site != "" && site.Name != t.site || !t.selector.Matches(labels.Set(site.Labels)) || !scope.Allows(access.View, site.Labels) {
+		if (t.site != "" && site.Name != t.site) || !t.selector.Matches(labels.Set(site.Labels)) || !scope.Allows(access.View, site.Labels) {
 			continue
 		}
 		cause := whyUnable(site, scope)

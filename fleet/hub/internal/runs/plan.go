@@ -71,7 +71,7 @@ func (r *record) whyEnded(now time.Time) string {
 
 // gaveUp is never true for a Pod that users can see.
 func (r *record) gaveUp(now time.Time) bool {
-	return !r.Finished.IsZero() || r.expired(now.Add(-giveUpAfter)) || r.Forced && now.Sub(r.Deleted) > giveUpAfter
+	return !r.Finished.IsZero() || r.expired(now.Add(-giveUpAfter)) || (r.Forced && now.Sub(r.Deleted) > giveUpAfter)
 }
 
 // whyUnable says why a site cannot take the run of a user with that scope, connected or not, or returns "".

@@ -56,7 +56,7 @@ func (s *Service) publish(r *run, now time.Time) {
 	if r.Pod == nil {
 		return
 	}
-	if r.Forced || !r.Deleted.IsZero() && !r.Finished.IsZero() {
+	if r.Forced || (!r.Deleted.IsZero() && !r.Finished.IsZero()) {
 		s.unpublish(r)
 		return
 	}

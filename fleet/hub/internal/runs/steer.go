@@ -91,7 +91,7 @@ func (r *record) apply(step runapi.Steered, limit int, halted bool) error {
 		if r.Cancelled.IsZero() {
 			r.Cancelled = step.At
 		}
-	case step.Action == runapi.ActionResume && !keepsLimit && (limit < 0 || limit > 0 && limit <= r.MaxFailures):
+	case step.Action == runapi.ActionResume && !keepsLimit && (limit < 0 || (limit > 0 && limit <= r.MaxFailures)):
 		return refuse(http.StatusBadRequest, fmt.Errorf("the failure limit of run %s is %d", r.Name, r.MaxFailures), "give a higher --max-failures, or 0 for no limit")
 	case ended != "":
 		return refuse(http.StatusConflict, errors.New(ended), "start another run on the sites that are left")

@@ -138,7 +138,7 @@ func (m *mirror) copySite(ctx context.Context, site string, copies listing) (pre
 	}{{false, present}, {true, earlier}} {
 		for _, name := range slices.Sorted(maps.Keys(part.of)) {
 			o := part.of[name]
-			if have, exists := copies[name]; isManifest(name) != part.manifests || exists && !replaces(name, o, have) {
+			if have, exists := copies[name]; isManifest(name) != part.manifests || (exists && !replaces(name, o, have)) {
 				continue
 			}
 			err := m.to.copyFrom(ctx, m.from, o.Key, copiesDir+site+"/"+name)

@@ -76,7 +76,7 @@ func (r *recorder) saveInfo(ctx context.Context) error {
 
 // add leaves out what is typed on a terminal: the echo shows commands, and passwords have none.
 func (r *recorder) add(ctx context.Context, m session.Message) error {
-	if r == nil || m.Type == session.Stdin && r.info.Terminal != nil {
+	if r == nil || (m.Type == session.Stdin && r.info.Terminal != nil) {
 		return nil
 	}
 	r.mu.Lock()

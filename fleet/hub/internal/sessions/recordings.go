@@ -43,7 +43,7 @@ func (s *Service) mayReplay(who user.Info, r session.Recording) bool {
 		return false
 	}
 	return s.cfg.Rules.AllowsSession(who, access.Replay, set) ||
-		r.User == who.GetName() && s.cfg.Rules.AllowsSession(who, string(session.Shell), set)
+		(r.User == who.GetName() && s.cfg.Rules.AllowsSession(who, string(session.Shell), set))
 }
 
 func decode(format versioned.Format, name string, body []byte, into any) error {
@@ -72,7 +72,7 @@ func (s *Service) list(ctx context.Context, who user.Info, site, before string) 
 			if err := decode(infoFormat, entry.Name, entry.Body, &info); err != nil {
 				return nil, err
 			}
-			if before = entry.Name; site != "" && info.Site != site || !s.mayReplay(who, info) {
+			if before = entry.Name; (site != "" && info.Site != site) || !s.mayReplay(who, info) {
 				continue
 			}
 			info.Command = "" // reading it is audited, like the rest of a transcript

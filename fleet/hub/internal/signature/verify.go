@@ -42,7 +42,7 @@ func (p *Policy) Verify(ctx context.Context, store imagestore.Reader, image stri
 		manifest, err := store.Manifest(ctx, repository, candidate.Digest)
 		failure = cmp.Or(failure, unlessMissing(err))
 		for _, layer := range manifest.Layers[:min(len(manifest.Layers), maxCandidates)] {
-			if layer.Size > maxPayload || layer.MediaType != simpleMediaType && !strings.HasPrefix(layer.MediaType, bundleMediaType) {
+			if layer.Size > maxPayload || (layer.MediaType != simpleMediaType && !strings.HasPrefix(layer.MediaType, bundleMediaType)) {
 				continue
 			}
 			payload, err := readBlob(ctx, store, repository, layer.Digest)

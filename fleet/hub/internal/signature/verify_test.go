@@ -73,7 +73,7 @@ func TestVerify(t *testing.T) {
 			upload(t, store, row.layout, row.tag)
 			policy := policyOf(t, row.key)
 			id, err := policy.Verify(t.Context(), store, "hub.test/till:1", row.image)
-			if row.valid && (err != nil || !policy.Trusts(id)) || !row.valid && !errors.Is(err, ErrUnsigned) {
+			if (row.valid && (err != nil || !policy.Trusts(id))) || (!row.valid && !errors.Is(err, ErrUnsigned)) {
 				t.Errorf("key %q, error %v", id, err)
 			}
 		})

@@ -41,7 +41,7 @@ func (s *Store) Check(ctx context.Context, site, repository string, before time.
 	var last hubapi.BackupCheck
 	for range checkAttempts {
 		now, err := s.checkOnce(ctx, site, repository, before)
-		if err != nil || now.State != hubapi.BackupDamaged || now.Backup == last.Backup && now.Detail == last.Detail {
+		if err != nil || now.State != hubapi.BackupDamaged || (now.Backup == last.Backup && now.Detail == last.Detail) {
 			return now, err
 		}
 		last = now

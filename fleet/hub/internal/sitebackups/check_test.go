@@ -175,7 +175,7 @@ func FuzzInventory(f *testing.F) {
 		w.commit(1, "pack-0")
 		w.putInventory(1, text)
 		check := w.check(nil, time.Time{})
-		if check.SizeBytes < 0 || check.State == hubapi.BackupComplete && check.Objects == 0 || strings.ContainsFunc(check.Detail, func(r rune) bool { return r < ' ' }) {
+		if check.SizeBytes < 0 || (check.State == hubapi.BackupComplete && check.Objects == 0) || strings.ContainsFunc(check.Detail, func(r rune) bool { return r < ' ' }) {
 			t.Errorf("%+v", check)
 		}
 	})

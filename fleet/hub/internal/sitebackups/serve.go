@@ -32,7 +32,7 @@ func (s *Store) ServeSite(w http.ResponseWriter, r *http.Request, caller string)
 func (s *Store) serveSite(w http.ResponseWriter, r *http.Request, caller string) error {
 	site, name, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, wire.PathBackups), "/")
 	listing := name == "" && r.Method == http.MethodGet
-	if !wire.ValidName(site) || !listing && !backup.ValidName(name) {
+	if !wire.ValidName(site) || (!listing && !backup.ValidName(name)) {
 		return fmt.Errorf("%w: the path names no backup object", errRequest)
 	}
 	if err := s.authorize(r, caller, site); err != nil {

@@ -102,7 +102,7 @@ func TestRead(t *testing.T) {
 			if rows != row.want {
 				t.Errorf("got %+v, want %q", got, row.want)
 			}
-			if !strings.Contains(fmt.Sprint(got.Notes), row.note) || row.note == "" && len(got.Notes) > 0 {
+			if !strings.Contains(fmt.Sprint(got.Notes), row.note) || (row.note == "" && len(got.Notes) > 0) {
 				t.Errorf("notes: %q, want %q", got.Notes, row.note)
 			}
 		})

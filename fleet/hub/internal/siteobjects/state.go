@@ -51,7 +51,7 @@ func lacksAddress(o *unstructured.Unstructured) bool {
 	kind := o.GroupVersionKind()
 	serviceType, _, _ := unstructured.NestedString(o.Object, "spec", "type")
 	addresses, _, _ := unstructured.NestedSlice(o.Object, "status", "loadBalancer", "ingress")
-	return len(addresses) == 0 && (kind == ingresses || kind == services && serviceType == "LoadBalancer")
+	return len(addresses) == 0 && (kind == ingresses || (kind == services && serviceType == "LoadBalancer"))
 }
 
 // podState replaces kstatus, which calls a failed pod current, does not say why a container waits, and panics at a

@@ -94,7 +94,7 @@ func arrange(roots, candidates []*node) (tree []*node) {
 	listed := map[string]bool{}
 	var add func(n *node, depth int)
 	add = func(n *node, depth int) {
-		if n == nil || listed[n.Key] || n.retired && len(owned[n.uid]) == 0 {
+		if n == nil || listed[n.Key] || (n.retired && len(owned[n.uid]) == 0) {
 			return
 		}
 		listed[n.Key], n.Depth, tree = true, depth, append(tree, n)

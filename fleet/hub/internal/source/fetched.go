@@ -67,7 +67,7 @@ func (f Fetched) path(name string) string {
 
 func (f Fetched) idle(name string, since time.Time) bool {
 	info, err := os.Stat(f.path(name))
-	return errors.Is(err, fs.ErrNotExist) || err == nil && info.ModTime().Before(since)
+	return errors.Is(err, fs.ErrNotExist) || (err == nil && info.ModTime().Before(since))
 }
 
 // Idle returns the entries that this replica has not used since a time, and the remains of interrupted downloads.

@@ -10,7 +10,7 @@ func TestTheTeamsOfAHost(t *testing.T) {
 		"": "[]", "*": "[*]", "loyalty, signage\n": "[loyalty signage]", "Loyalty": "", "loyal*": "", "[a]": "",
 	} {
 		host, err := hostOf(map[string][]byte{"host": []byte("a.example"), "teams": []byte(text)})
-		if (err != nil) != (want == "") || err == nil && fmt.Sprint(host.Teams) != want {
+		if (err != nil) != (want == "") || (err == nil && fmt.Sprint(host.Teams) != want) {
 			t.Errorf("%q gives %v: %v", text, host.Teams, err)
 		}
 	}

@@ -71,7 +71,7 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 		return remedy.Wrap(errors.New("there is nothing to plan, and nothing was changed"), "push a branch to the source %s", objects.DefaultSource)
 	}
 	for _, u := range push.Updates {
-		if checked := isReleased(source, u.Ref) || plan && canBePlanned(u); !feeds || !checked {
+		if checked := isReleased(source, u.Ref) || (plan && canBePlanned(u)); !feeds || !checked {
 			continue
 		}
 		if isZero(u.New) {

@@ -28,7 +28,7 @@ func (s *Sources) ServeRegion(region string) http.Handler {
 }
 
 func authorizeRegion(region, repository string, write bool) (string, error) {
-	if write || repository != objects.DefaultSource && repository != composedRepository {
+	if write || (repository != objects.DefaultSource && repository != composedRepository) {
 		return "", git.ErrForbidden
 	}
 	return "system:region:" + region, nil

@@ -124,7 +124,7 @@ func (w *world) token(rw http.ResponseWriter, r *http.Request, key *ecdsa.Privat
 	_ = json.Unmarshal(fmt.Appendf(nil, `{"iss":"https://%s","aud":"hub","sub":"1","exp":%d,"nonce":%q,"email":"ann@example.com",%s}`,
 		r.Host, w.now.Add(time.Minute).Unix(), w.nonce, w.claims), &all)
 	refresh := fmt.Sprint("refresh-", w.refreshes)
-	if w.noRefreshToken || w.needsConsent && w.prompt != "consent" {
+	if w.noRefreshToken || (w.needsConsent && w.prompt != "consent") {
 		refresh = ""
 	}
 	_, _ = fmt.Fprintf(rw, `{"access_token":"a","token_type":"Bearer","refresh_token":%q,"id_token":%q}`,

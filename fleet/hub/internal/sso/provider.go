@@ -380,7 +380,7 @@ func refusesUser(err error) bool {
 
 func refusesClient(refusal *oauth2.RetrieveError) bool {
 	return refusal.ErrorCode == "invalid_client" || refusal.ErrorCode == "unauthorized_client" ||
-		refusal.ErrorCode == "" && refusal.Response.StatusCode == http.StatusUnauthorized
+		(refusal.ErrorCode == "" && refusal.Response.StatusCode == http.StatusUnauthorized)
 }
 
 // explainTokenError leaves out the response's body and the given secrets, which some providers repeat in their errors.

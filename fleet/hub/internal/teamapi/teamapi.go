@@ -61,7 +61,7 @@ func (f Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case info.Verb == "list":
 		list, err := f.list(r, info, scope)
 		write(w, list, err)
-	case info.Verb == "get" || info.Resource == "rollouts" && (info.Verb == "patch" || info.Verb == "update"):
+	case info.Verb == "get" || (info.Resource == "rollouts" && (info.Verb == "patch" || info.Verb == "update")):
 		f.serveOne(w, limited, info, scope)
 	default:
 		f.Next.ServeHTTP(w, r)

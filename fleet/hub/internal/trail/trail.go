@@ -81,8 +81,8 @@ func (t *Trail) Record(event, user string, facts ...any) {
 // routine events change nothing, and a program can cause enough of them to push all others out.
 func routine(e auditapi.Event) bool {
 	return slices.Contains([]string{"image.pull", "image.refused", "git.refused", "reach.refused", "reach.close", "session.refused"}, e.Event) ||
-		e.Event == "session.close" && e.Facts["kind"] == "tunnel" || strings.HasPrefix(e.Event, "service.") ||
-		e.Event == "reach" && (e.Facts["verb"] == http.MethodGet || e.Facts["verb"] == http.MethodHead)
+		(e.Event == "session.close" && e.Facts["kind"] == "tunnel") || strings.HasPrefix(e.Event, "service.") ||
+		(e.Event == "reach" && (e.Facts["verb"] == http.MethodGet || e.Facts["verb"] == http.MethodHead))
 }
 
 func encode(e auditapi.Event) sites.LogEntry {

@@ -87,7 +87,7 @@ func (b *Backend) objectQuery(
 			return q, err
 		}
 		// The site chooses the digest, and may still run a former owner's release.
-		if bundle == nil || bundle.App != app.Name || scope.TeamView(site.Labels) && !scope.InTeam(bundle.Team) {
+		if bundle == nil || bundle.App != app.Name || (scope.TeamView(site.Labels) && !scope.InTeam(bundle.Team)) {
 			break
 		}
 		q.Bundles = append(q.Bundles, bundle)

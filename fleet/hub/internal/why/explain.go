@@ -192,7 +192,7 @@ func (a *answer) verdictOf(app string) rollout.Verdict {
 
 // unaffected reports whether the rollout is known to change nothing at the site.
 func (a *answer) unaffected() bool {
-	if a.r.Policy.Undo || a.app != "" && a.assigned(a.app) == "" || history.AssignmentOf(a.site).Empty() {
+	if a.r.Policy.Undo || (a.app != "" && a.assigned(a.app) == "") || history.AssignmentOf(a.site).Empty() {
 		return false
 	}
 	if a.app != "" && a.r.Changed != nil && !a.r.Changed[a.app] {
@@ -357,7 +357,7 @@ func (a *answer) worst() (worst *wire.AppStatus) {
 	rank := rollout.Healthy
 	for i := range a.reported {
 		st := &a.reported[i]
-		if a.app != "" && st.Name != a.app || a.app == "" && !a.r.Assesses(st.Name) {
+		if (a.app != "" && st.Name != a.app) || (a.app == "" && !a.r.Assesses(st.Name)) {
 			continue
 		}
 		if assigned := a.assigned(st.Name); assigned != "" && assigned != st.Wanted {

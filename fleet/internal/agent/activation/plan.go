@@ -60,11 +60,11 @@ func predecessor(s Site, a App, apps []App, waits map[string]Decision, healthy f
 	urgent := a.Mark == wire.ActivateNow
 	for _, other := range apps {
 		_, waiting := waits[other.Name]
-		if !waiting || other.Bypassed || other.Removal || urgent && other.Mark != wire.ActivateNow {
+		if !waiting || other.Bypassed || other.Removal || (urgent && other.Mark != wire.ActivateNow) {
 			continue
 		}
 		// A new app may be the replacement of one that is removed.
-		if slices.Contains(a.DependsOn, other.Name) || a.Removal && (other.New || slices.Contains(other.RunningDependsOn, a.Name)) {
+		if slices.Contains(a.DependsOn, other.Name) || (a.Removal && (other.New || slices.Contains(other.RunningDependsOn, a.Name))) {
 			return other.Name
 		}
 	}

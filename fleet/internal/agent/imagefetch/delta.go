@@ -47,7 +47,7 @@ func (c *Client) fetchAsDelta(ctx context.Context, req imagesource.Request, path
 		path: wire.PathImageDeltaData + path + "/" + string(offer.Digest), file: fileName(req, "delta-"+offer.Digest.Short()),
 		digest: offer.Digest, size: offer.Size, progress: req.Progress,
 	}
-	if offer.Size >= req.Size || req.Space > 0 && offer.Size-delta.stored()+offer.BaseSize+offer.TargetSize > req.Space {
+	if offer.Size >= req.Size || (req.Space > 0 && offer.Size-delta.stored()+offer.BaseSize+offer.TargetSize > req.Space) {
 		return result, false, nil
 	}
 	err = c.download(ctx, delta)

@@ -105,7 +105,7 @@ func (c *Client) downloadRange(ctx context.Context, d transfer, file *download.F
 	end := min(file.Size()+rangeBytes, d.size)
 	return c.get(ctx, d.path, fmt.Sprintf("bytes=%d-%d", file.Size(), end-1), func(answer *http.Response) error {
 		err := file.Append(answer, end)
-		if err == nil && file.Size() < end || errors.Is(err, io.ErrUnexpectedEOF) {
+		if (err == nil && file.Size() < end) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return errors.New("the connection to the hub was interrupted")
 		}
 		return err

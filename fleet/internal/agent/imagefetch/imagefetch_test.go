@@ -40,7 +40,7 @@ func TestChooseBase(t *testing.T) {
 			bases = append(bases, imagesource.Base{Layer: l})
 		}
 		got, ok := chooseBase(layer("new", 2, 1000), bases)
-		if ok != (row.want >= 0) || ok && got.Layer != row.bases[row.want] {
+		if ok != (row.want >= 0) || (ok && got.Layer != row.bases[row.want]) {
 			t.Errorf("%s: got %+v, %v", row.name, got.Layer, ok)
 		}
 	}

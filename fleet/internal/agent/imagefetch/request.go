@@ -33,8 +33,8 @@ type hubError struct {
 func (e *hubError) Error() string { return "the hub answers: " + e.detail }
 
 func (e *hubError) Is(target error) bool {
-	return target == imagesource.ErrRefused && e.status == http.StatusForbidden ||
-		target == imagesource.ErrNotFound && e.status == http.StatusNotFound
+	return (target == imagesource.ErrRefused && e.status == http.StatusForbidden) ||
+		(target == imagesource.ErrNotFound && e.status == http.StatusNotFound)
 }
 
 // statusOf returns the status of the hub's answer, or 0 if err is of another kind.

@@ -136,7 +136,7 @@ func (r *Runner) follow(ctx context.Context, one *run, rec record, cancel bool) 
 		return r.retry(ctx, one, rec, cancel)
 	}
 	pod, err := r.cfg.Pods.Get(ctx, rec.Order.Work.Namespace, rec.Pod)
-	if apierrors.IsNotFound(err) || err == nil && rec.UID != "" && pod.UID != rec.UID {
+	if apierrors.IsNotFound(err) || (err == nil && rec.UID != "" && pod.UID != rec.UID) {
 		return r.withoutPod(ctx, one, rec, cancel)
 	}
 	if err != nil {

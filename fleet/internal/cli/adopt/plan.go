@@ -163,7 +163,7 @@ func (s *Step) compare(live, after *unstructured.Unstructured) {
 	inTemplate := slices.ContainsFunc(changed, func(field string) bool { return strings.HasPrefix(field, "spec.template.") })
 	before, _, _ := unstructured.NestedInt64(live.Object, "spec", "replicas")
 	now, _, _ := unstructured.NestedInt64(after.Object, "spec", "replicas")
-	if rolls(live) && (inTemplate || now < before) || live.GetKind() == "Pod" {
+	if (rolls(live) && (inTemplate || now < before)) || live.GetKind() == "Pod" {
 		s.Action = Restart
 	}
 }
@@ -172,7 +172,7 @@ func (s *Step) compare(live, after *unstructured.Unstructured) {
 func restartReaders(steps []Step, keepPods map[string]bool) {
 	for i := range steps {
 		workload := &steps[i]
-		if !workload.exists && workload.Action != Managed || !rolls(workload.object) ||
+		if (!workload.exists && workload.Action != Managed) || !rolls(workload.object) ||
 			keepPods[workload.App] || marked(takeover.AnnotationRestart, "false", workload.object) {
 			continue
 		}

@@ -112,7 +112,7 @@ func predict(ctx context.Context, client dynamic.ResourceInterface, wanted, live
 
 func keepsOthersFields(wanted, live *unstructured.Unstructured) bool {
 	return marked(takeover.AnnotationDrift, "merge", wanted, live) || marked(takeover.LabelPrune, "never", wanted, live) ||
-		marked(wire.ResourcePolicyAnnotation, "keep", live) && !marked(wire.ResourcePolicyAnnotation, "keep", wanted)
+		(marked(wire.ResourcePolicyAnnotation, "keep", live) && !marked(wire.ResourcePolicyAnnotation, "keep", wanted))
 }
 
 // removeFields deletes from a JSON value the dropped fields that neither are kept nor contain a kept one.

@@ -22,7 +22,7 @@ func Locate(ctx context.Context, hub *hubclient.Client, site string, to hubclien
 		}
 		st, err := e.State(ctx)
 		expected := st.Arrival != nil && !st.Arrival.Arrived
-		return st.Departure != nil || st.Site != nil && !expected, err
+		return st.Departure != nil || (st.Site != nil && !expected), err
 	}
 	if found, err := has(own); found || err != nil {
 		return own, err

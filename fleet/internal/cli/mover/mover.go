@@ -161,7 +161,7 @@ func (m Move) await(ctx context.Context) (from, to hubapi.MoveState, err error) 
 			shown = line
 			m.Progress(line)
 		}
-		if m.Patience > 0 && time.Since(began) > m.Patience || !retry.Sleep(ctx, m.Poll) {
+		if (m.Patience > 0 && time.Since(began) > m.Patience) || !retry.Sleep(ctx, m.Poll) {
 			return from, to, remedy.Wrap(fmt.Errorf("stopped following the move of %s: %s", m.Site, shown),
 				"the order stands, so run the command again to finish the move; or add --cancel while the site has not left")
 		}

@@ -125,7 +125,7 @@ type Scope struct {
 
 // Covers reports whether a region's rollout has an app of the scope. Each hub groups apps into rollouts by itself.
 func (s Scope) Covers(r *Rollout) bool {
-	if r.Release != "" && (r.Release < s.From || s.Before != "" && r.Release >= s.Before) {
+	if r.Release != "" && (r.Release < s.From || (s.Before != "" && r.Release >= s.Before)) {
 		return false
 	}
 	if len(s.Apps) > 0 {
@@ -139,7 +139,7 @@ func (s Scope) Covers(r *Rollout) bool {
 // Outside lists the apps of a region's rollout that the scope does not have.
 func (s Scope) Outside(r *Rollout) []string {
 	return slices.DeleteFunc(slices.Clone(r.Apps), func(app string) bool {
-		return slices.Contains(s.Apps, app) || len(s.Apps) == 0 && !slices.Contains(s.Except, app)
+		return slices.Contains(s.Apps, app) || (len(s.Apps) == 0 && !slices.Contains(s.Except, app))
 	})
 }
 

@@ -13,7 +13,7 @@ func FuzzParseRow(f *testing.F) {
 	f.Add([]byte(`{"name":"a","labels":{"no good":""}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		row, err := regionapi.ParseRow(data)
-		if _, bad := row.Labels["no good"]; bad || (err == nil || row.Name != "") && !wire.ValidName(row.Name) {
+		if _, bad := row.Labels["no good"]; bad || ((err == nil || row.Name != "") && !wire.ValidName(row.Name)) {
 			t.Errorf("accepted %+v", row)
 		}
 	})

@@ -14,7 +14,7 @@ func Printable(text string) string {
 	var b strings.Builder
 	for text = strings.ReplaceAll(text, "\r\n", "\n"); text != ""; {
 		r, size := utf8.DecodeRuneInString(text)
-		if r == '\n' || r == '\t' || unicode.IsGraphic(r) && (r != utf8.RuneError || size > 1) {
+		if r == '\n' || r == '\t' || (unicode.IsGraphic(r) && (r != utf8.RuneError || size > 1)) {
 			b.WriteString(text[:size])
 		} else {
 			b.WriteString(strings.Trim(strconv.Quote(text[:size]), `"`))

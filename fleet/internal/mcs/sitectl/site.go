@@ -219,7 +219,7 @@ func cached[T any](informer cache.SharedInformer, namespace, name string) *T {
 func decode[T any](v *view, item any) *T {
 	o, _ := item.(*unstructured.Unstructured)
 	typed := new(T)
-	if o == nil || o.GetDeletionTimestamp() != nil || !v.exclusive && !mcs.Annotated(o.GetAnnotations()) ||
+	if o == nil || o.GetDeletionTimestamp() != nil || (!v.exclusive && !mcs.Annotated(o.GetAnnotations())) ||
 		runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, typed) != nil {
 		return nil
 	}

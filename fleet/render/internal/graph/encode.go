@@ -32,7 +32,7 @@ type identity struct {
 }
 
 func addressable(v reflect.Value) reflect.Value {
-	if v.CanAddr() || v.Kind() != reflect.Struct && v.Kind() != reflect.Array {
+	if v.CanAddr() || (v.Kind() != reflect.Struct && v.Kind() != reflect.Array) {
 		return v
 	}
 	copied := reflect.New(v.Type()).Elem()

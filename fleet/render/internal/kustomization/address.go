@@ -47,7 +47,7 @@ func parseGit(text string) (gitAddress, error) {
 	switch {
 	case scheme != "" && scheme != "https" && scheme != "http" && scheme != "ssh":
 		return gitAddress{}, errors.New("only https://, http:// and ssh:// can be fetched")
-	case end <= 0 || scheme == "" && user == "" && !github:
+	case end <= 0 || (scheme == "" && user == "" && !github):
 		return gitAddress{}, errors.New("the address has no host and path")
 	case github && scheme != "ssh" && user == "":
 		origin = "https://github.com/"

@@ -232,7 +232,7 @@ func errHelm() error {
 func (p *preparer) entry(ctx context.Context, d *document, at repo.Finding, entry string, onlyDir bool) (local, full string) {
 	var err error
 	switch {
-	case isURL(entry) || mayBeGit(entry) && !p.isLocalFile(d, entry, onlyDir):
+	case isURL(entry) || (mayBeGit(entry) && !p.isLocalFile(d, entry, onlyDir)):
 		local, err = p.fetch(ctx, d, entry, onlyDir)
 	default:
 		local, err = entry, checkLocal(d.dir, entry)

@@ -41,7 +41,7 @@ func (o *fluxObject) directory(ref Tree, dir string) string {
 	if kind == "ExternalArtifact" { // by convention named after the directory that it is made of
 		inside = path.Join(name, dir)
 	}
-	if kind == "ExternalArtifact" || kind == "GitRepository" && (name == "flux-system" || source == nil) {
+	if kind == "ExternalArtifact" || (kind == "GitRepository" && (name == "flux-system" || source == nil)) {
 		for root := o.in.File; root != path.Dir(root) && path.Clean(inside) != "."; {
 			if root = path.Dir(root); o.exists(root, inside) && path.Join(root, inside) != path.Dir(o.in.File) {
 				return o.relative(path.Join(root, inside))

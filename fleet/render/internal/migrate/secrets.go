@@ -46,7 +46,7 @@ func (t *translation) holdsSecret(key string, value any) bool {
 			if key == "value" { // of an environment variable, or of a JSON patch
 				key = get[string](x, "name") + get[string](x, "path")
 			}
-			if x["kind"] == "Secret" && (key == "data" || key == "stringData") || t.holdsSecret(key, inner) {
+			if (x["kind"] == "Secret" && (key == "data" || key == "stringData")) || t.holdsSecret(key, inner) {
 				return true
 			}
 		}

@@ -41,7 +41,7 @@ func (s siteSet) and(label string, values valueSet) siteSet {
 	if old, ok := s[label]; ok {
 		values = old.and(values)
 	}
-	if s == nil || !values.except && len(values.values) == 0 {
+	if s == nil || (!values.except && len(values.values) == 0) {
 		return nil
 	}
 	s = maps.Clone(s)

@@ -77,7 +77,7 @@ func (r *remoteFS) ahead(op fileOp, dir string, next []fileInfo) (names []string
 	for _, e := range next[:min(len(next), aheadEntries)] {
 		name := path.Join(dir, e.name)
 		_, cached := r.cache[fileKey{op, name}]
-		if !cached && (op == opReadDir && e.IsDir() || op == opReadFile && e.mode.IsRegular() && size+e.size <= aheadBytes) {
+		if !cached && ((op == opReadDir && e.IsDir()) || (op == opReadFile && e.mode.IsRegular() && size+e.size <= aheadBytes)) {
 			names, size = append(names, name), size+e.size
 		}
 	}

@@ -89,7 +89,7 @@ func TestARunawayIsKilledAndTheNextJobRuns(t *testing.T) {
 			}
 		}}, row.limits)
 		cancel()
-		if exceeded, ok := errors.AsType[*worker.Exceeded](err); !strings.Contains(fmt.Sprint(err), row.want) || ok && exceeded.Step != do {
+		if exceeded, ok := errors.AsType[*worker.Exceeded](err); !strings.Contains(fmt.Sprint(err), row.want) || (ok && exceeded.Step != do) {
 			t.Errorf("%s: %#v", do, err)
 		}
 		if _, err := os.Stat(directory); err == nil {

@@ -14,7 +14,7 @@ func TestCheckID(t *testing.T) {
 		"pvc-1.a_B": true, strings.Repeat("a", 128): true,
 		strings.Repeat("a", 129): false, "": false, "..": false, "-a": false, "a/b": false, "a b": false, "a\x00": false, "ä": false,
 	} {
-		if err := api.CheckID(id); (err == nil) != ok || err != nil && !errors.Is(err, api.ErrInvalid) {
+		if err := api.CheckID(id); (err == nil) != ok || (err != nil && !errors.Is(err, api.ErrInvalid)) {
 			t.Errorf("%q: %v", id, err)
 		}
 	}

@@ -28,7 +28,7 @@ func exactRange(r *pb.RangeRequest) bool {
 	if len(r.RangeEnd) == 0 {
 		return r.Limit <= 1 && !r.CountOnly
 	}
-	return string(r.Key) > StoredCompactKey || string(r.RangeEnd) <= StoredCompactKey && string(r.RangeEnd) != "\x00"
+	return string(r.Key) > StoredCompactKey || (string(r.RangeEnd) <= StoredCompactKey && string(r.RangeEnd) != "\x00")
 }
 
 // fit is how well kine handles a transaction. kine's own matchers look at the kinds of operations, and not at their
@@ -55,7 +55,7 @@ func fitOf(r *pb.TxnRequest) fit {
 	}
 	revision := c.GetModRevision()
 	creates := revision == 0 && len(r.Failure) == 0 && puts(then, c.Key)
-	changes := elseGets && (puts(then, c.Key) || revision != 0 && deletes(then, c.Key))
+	changes := elseGets && (puts(then, c.Key) || (revision != 0 && deletes(then, c.Key)))
 	switch {
 	case !creates && !changes:
 		return unfit

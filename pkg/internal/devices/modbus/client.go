@@ -117,7 +117,7 @@ func (c *Client) ask(ctx context.Context, u Unit, r request) ([]byte, error) {
 		}
 		answer, err := c.exchange(ctx, u, r)
 		closed := reused && c.port == nil && !errors.Is(err, errTimeout)
-		if tries == maxRepeats || !closed && (!errors.Is(err, Busy) || !retry.Sleep(ctx, busyWait)) {
+		if tries == maxRepeats || (!closed && (!errors.Is(err, Busy) || !retry.Sleep(ctx, busyWait))) {
 			return answer, err
 		}
 	}
@@ -241,7 +241,7 @@ func (c *Client) exchange(ctx context.Context, u Unit, r request) ([]byte, error
 		c.Close()
 	}
 	// A converter without transaction IDs delivers an answer to whichever connection is open by then.
-	if errors.Is(err, errTimeout) || errors.Is(err, TargetSilent) || answer == nil && u.Framing != TCP {
+	if errors.Is(err, errTimeout) || errors.Is(err, TargetSilent) || (answer == nil && u.Framing != TCP) {
 		key := [2]byte{u.ID, r.pdu[0]}
 		c.overdue[key] = cmp.Or(c.overdue[key], sent)
 		return nil, err

@@ -31,7 +31,7 @@ func TestFrames(t *testing.T) {
 		for i := range frame {
 			damaged := bytes.Clone(frame)
 			damaged[i] ^= 1
-			if framing.find(frame[:i], 7, 1, read) != nil || (framing != TCP || i < 9) && framing.find(damaged, 7, 1, read) != nil {
+			if framing.find(frame[:i], 7, 1, read) != nil || ((framing != TCP || i < 9) && framing.find(damaged, 7, 1, read) != nil) {
 				t.Errorf("%s: a frame passes that is cut or damaged at byte %d", framing, i)
 			}
 		}

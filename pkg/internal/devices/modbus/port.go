@@ -99,7 +99,7 @@ func checkSerialPort(path string) error {
 	}
 	major, minor := unix.Major(stat.Rdev), unix.Minor(stat.Rdev)
 	subsystem, _ := os.Readlink(fmt.Sprintf("/sys/dev/char/%d:%d/subsystem", major, minor)) // a pty has none
-	if pty := major >= 136 && major <= 143; stat.Mode&unix.S_IFMT != unix.S_IFCHR || !pty && filepath.Base(subsystem) != "tty" {
+	if pty := major >= 136 && major <= 143; stat.Mode&unix.S_IFMT != unix.S_IFCHR || (!pty && filepath.Base(subsystem) != "tty") {
 		return fmt.Errorf("%s is not a serial port", path)
 	}
 	return nil

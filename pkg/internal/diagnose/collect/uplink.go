@@ -110,7 +110,7 @@ func ask(ctx context.Context, address string, proxy *url.URL, mss pathmtu.MSS) (
 func isWebPage(r *http.Response) bool {
 	html := strings.HasPrefix(r.Header.Get("Content-Type"), "text/html")
 	return r.StatusCode/100 == 3 || r.StatusCode == http.StatusNetworkAuthenticationRequired ||
-		html && (r.StatusCode == http.StatusOK || r.StatusCode == http.StatusForbidden)
+		(html && (r.StatusCode == http.StatusOK || r.StatusCode == http.StatusForbidden))
 }
 
 // routerDead reports whether the router fails to answer ARP, which no firewall filters.

@@ -132,7 +132,7 @@ func TestReconcile(t *testing.T) {
 				h.reconcile()
 			}
 			opened, blocks := h.reconcile()
-			if text := fmt.Sprint(Explain(blocks)); len(opened) > 0 || !strings.Contains(text, row.blocked) || row.blocked == "" && len(blocks) > 0 {
+			if text := fmt.Sprint(Explain(blocks)); len(opened) > 0 || !strings.Contains(text, row.blocked) || (row.blocked == "" && len(blocks) > 0) {
 				t.Errorf("a second reconcile opens %v and reports %s", opened, text)
 			}
 			h.wantOpen(row.open)

@@ -63,7 +63,7 @@ func (c Config) flows(lan link) []flow {
 	}
 	for _, port := range ports.Table(c.APIPort) {
 		api := c.Server && port.First == c.APIPort && port.Protocol == "tcp"
-		if port.First == 0 || !api && port.Clients != ports.Pods && port.Clients != ports.PodsAndNodes {
+		if port.First == 0 || (!api && port.Clients != ports.Pods && port.Clients != ports.PodsAndNodes) {
 			continue
 		}
 		p := inbound(pod, uint16(port.First))

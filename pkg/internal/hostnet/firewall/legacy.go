@@ -142,7 +142,7 @@ func parseLegacy(info [infoBytes]byte, entries []byte, pods netip.Prefix) legacy
 			for _, at := range []int{0, 4} { // the source and the destination; their masks follow
 				bits, _ := net.IPMask(entries[at+8 : at+12]).Size()
 				subnet := netip.PrefixFrom(netip.AddrFrom4([4]byte(entries[at:])), bits)
-				l.ownerRules = l.ownerRules || bits > 0 && subnet.Overlaps(pods)
+				l.ownerRules = l.ownerRules || (bits > 0 && subnet.Overlaps(pods))
 			}
 		}
 		if dropsAll(entries[:size]) {
@@ -161,5 +161,5 @@ func dropsAll(entry []byte) bool {
 		return false
 	}
 	target := unix.ByteSliceToString(entry[entryBytes+2 : verdictAt])
-	return target == "REJECT" || target == "" && binary.NativeEndian.Uint32(entry[verdictAt:]) == legacyDrop
+	return target == "REJECT" || (target == "" && binary.NativeEndian.Uint32(entry[verdictAt:]) == legacyDrop)
 }

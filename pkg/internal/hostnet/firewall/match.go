@@ -163,7 +163,7 @@ func (p packet) extension(name string, revision uint32, info []byte) answer {
 	switch {
 	case name == "conntrack" && revision >= 2 && len(info) >= 152 && field(146)&^(1<<13) == 1: // --ctstate or --state alone
 		states := field(150)
-		return is(states&stateNew != 0 || p.dnat && states&xtStateDNAT != 0).invertIf(field(148)&1 != 0)
+		return is(states&stateNew != 0 || (p.dnat && states&xtStateDNAT != 0)).invertIf(field(148)&1 != 0)
 	case (name == "tcp" || name == "udp") && p.port != 0 && len(info) >= 12 && field(8)|field(10) == 0: // ports alone
 		if p.port < field(4) || p.port > field(6) {
 			return no
@@ -175,7 +175,7 @@ func (p packet) extension(name string, revision uint32, info []byte) answer {
 		found := false
 		for i := range min(int(info[1]), 15) {
 			first, startsRange := field(2+2*i), info[32+i] != 0
-			found = found || p.port == first || startsRange && first <= p.port && p.port <= field(4+2*i)
+			found = found || p.port == first || (startsRange && first <= p.port && p.port <= field(4+2*i))
 		}
 		return is(found).invertIf(info[47] != 0)
 	}
@@ -249,7 +249,7 @@ func (r registers) lookup(register uint32, elements []ruleset.Attrs) (answer, ru
 			return maybe, nil
 		}
 		order := bytes.Compare(keyOf(e), keyOf(below))
-		if bytes.Compare(keyOf(e), key) <= 0 && (order > 0 || order == 0 && !ends(e)) {
+		if bytes.Compare(keyOf(e), key) <= 0 && (order > 0 || (order == 0 && !ends(e))) {
 			below = e
 		}
 	}

@@ -59,7 +59,7 @@ func onlyBlocks(key string, text []byte, kind string) (clean []byte, err error) 
 		clean = append(clean, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: block.Bytes})...)
 		unread--
 	}
-	if unread != 0 || len(text) > 0 && clean == nil {
+	if unread != 0 || (len(text) > 0 && clean == nil) {
 		return nil, fmt.Errorf("%s holds something other than complete PEM blocks of the type %s", key, kind)
 	}
 	return clean, nil

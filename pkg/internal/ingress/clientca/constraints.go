@@ -40,7 +40,7 @@ func checkSubjects(ca *x509.Certificate, below []*x509.Certificate) error {
 			base := nameParts(s.Base.Bytes)
 			return s.isDirectoryName() && len(base) <= len(subject) && slices.EqualFunc(base, subject[:len(base)], strings.EqualFold)
 		}
-		if len(subject) > 0 && (limited && !slices.ContainsFunc(limits.Permitted, within) || slices.ContainsFunc(limits.Excluded, within)) {
+		if len(subject) > 0 && ((limited && !slices.ContainsFunc(limits.Permitted, within)) || slices.ContainsFunc(limits.Excluded, within)) {
 			return fmt.Errorf("the name constraints of %q forbid the subject %q", ca.Subject, c.Subject)
 		}
 	}

@@ -55,7 +55,7 @@ func (c *Controller) announceLoop(ctx context.Context) {
 func openPorts(table route.Table, serving, announced []uint16, problems []route.Problem) (ports []uint16) {
 	for _, l := range table.Listeners {
 		failed := slices.ContainsFunc(problems, func(p route.Problem) bool { return p.Down && (p.Listener == "" || p.Listener == l.Name) })
-		if slices.Contains(serving, l.Port) || slices.Contains(announced, l.Port) && !failed {
+		if slices.Contains(serving, l.Port) || (slices.Contains(announced, l.Port) && !failed) {
 			ports = append(ports, l.Port)
 		}
 	}

@@ -118,7 +118,7 @@ func (c *Controller) write(ctx context.Context, p *plan, vips []netip.Addr) erro
 func expose(p placement, c *cluster, leader string, vip netip.Addr) source.Exposure {
 	exposure := source.Exposure{Conflict: p.conflict}
 	nodes := c.serving(p.localPorts())
-	if len(nodes) == 0 || p.conflict != "" && p.fallback == nil {
+	if len(nodes) == 0 || (p.conflict != "" && p.fallback == nil) {
 		return exposure
 	}
 	if p.conflict != "" {

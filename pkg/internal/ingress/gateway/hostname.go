@@ -23,7 +23,7 @@ func (h hostname) pattern() route.Host {
 
 // covers reports whether every name that matches other also matches h.
 func (h hostname) covers(other hostname) bool {
-	return h == "" || h == other || h.wildcard() && strings.HasSuffix(string(other), string(h[1:]))
+	return h == "" || h == other || (h.wildcard() && strings.HasSuffix(string(other), string(h[1:])))
 }
 
 func (h hostname) overlaps(other hostname) bool { return h.covers(other) || other.covers(h) }

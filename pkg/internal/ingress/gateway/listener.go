@@ -99,7 +99,7 @@ func allowedKinds(wanted []gatewayv1.RouteGroupKind) (kinds []gatewayv1.Kind, p 
 	}
 	for _, k := range wanted {
 		group := ptr.Deref(k.Group, gatewayv1.GroupName)
-		if group != gatewayv1.GroupName || k.Kind != kindHTTPRoute && k.Kind != kindGRPCRoute {
+		if group != gatewayv1.GroupName || (k.Kind != kindHTTPRoute && k.Kind != kindGRPCRoute) {
 			p = newProblem(gatewayv1.ListenerReasonInvalidRouteKinds,
 				fmt.Sprintf("atoll supports HTTPRoute and GRPCRoute; remove %s of group %q from allowedRoutes.kinds", k.Kind, group))
 		} else if !slices.Contains(kinds, k.Kind) {

@@ -107,7 +107,7 @@ func refuseGateway(g *gatewayv1.Gateway, class *gatewayv1.GatewayClass) *problem
 	}
 	spec := g.Spec
 	chosen := func(a gatewayv1.GatewaySpecAddress) bool {
-		return a.Value != "" || a.Type != nil && *a.Type != gatewayv1.IPAddressType
+		return a.Value != "" || (a.Type != nil && *a.Type != gatewayv1.IPAddressType)
 	}
 	unsupported := func(what, field string) *problem {
 		return newProblem(gatewayv1.GatewayReasonInvalid, "atoll does not support "+what+"; remove spec."+field)

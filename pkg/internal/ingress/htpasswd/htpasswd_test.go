@@ -66,7 +66,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte("ann:" + hash + "\nbob:$apr1$a$" + strings.Repeat("b", 22) + "\ncy:$5$rounds=1000$a$" + strings.Repeat("b", 43)))
 	f.Fuzz(func(t *testing.T, file []byte) {
 		users, err := htpasswd.Parse(file)
-		if again, _ := htpasswd.Parse(users.Format()); !maps.Equal(users, again) || len(users) == 0 && err == nil {
+		if again, _ := htpasswd.Parse(users.Format()); !maps.Equal(users, again) || (len(users) == 0 && err == nil) {
 			t.Errorf("got %q and %v, then %q", users, err, again)
 		}
 		if htpasswd.Verify(users["bob"], "") {

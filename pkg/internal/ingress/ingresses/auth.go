@@ -110,7 +110,7 @@ func (t *translator) bindOwnHost(host route.Host, e *entry) {
 	path, _, _ := strings.Cut(u.URI, "?")
 	for _, other := range t.entriesFor(host) {
 		o, rule := other.owner.options, other.rule
-		if u.HTTPS && o.NoHTTPS || !u.HTTPS && o.NoHTTP || !matches(rule.Match.Path, path) {
+		if (u.HTTPS && o.NoHTTPS) || (!u.HTTPS && o.NoHTTP) || !matches(rule.Match.Path, path) {
 			continue
 		}
 		// A catch-all path is not taken for the service: a single-page app answers 200 to any path, and would admit all.

@@ -55,7 +55,7 @@ func (w *statusWriter) write(ctx context.Context, r result, exposure source.Expo
 		}
 		// Clients connect as soon as they see an address, so the first one waits for the certificate.
 		waits := rep.pending && !hasAddresses(rep.ingress)
-		if rep.ours && !waits || !rep.ours && wroteAddresses(rep.ingress) {
+		if (rep.ours && !waits) || (!rep.ours && wroteAddresses(rep.ingress)) {
 			errs = append(errs, setAddresses(ctx, w.client, rep.ingress, addresses))
 		}
 	}

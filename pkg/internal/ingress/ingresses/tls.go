@@ -23,7 +23,7 @@ type tlsHost struct {
 func (t tlsHosts) covering(host route.Host) (found *tlsHost) {
 	for _, pattern := range patternsFor(host) {
 		h := t[pattern]
-		if h == nil || pattern == route.AnyHost && host != route.AnyHost {
+		if h == nil || (pattern == route.AnyHost && host != route.AnyHost) {
 			continue
 		}
 		if h.certificate != nil {

@@ -225,7 +225,7 @@ func (t *translator) claim(host route.Host, e entry) {
 }
 
 func sharePort(a, b annotation.Options) bool {
-	return !a.NoHTTP && !b.NoHTTP || !a.NoHTTPS && !b.NoHTTPS
+	return (!a.NoHTTP && !b.NoHTTP) || (!a.NoHTTPS && !b.NoHTTPS)
 }
 
 // sameRule lets an Ingress be renamed: the new and the old one exist together for a moment, and both are served.
@@ -320,7 +320,7 @@ func (t *translator) rulesOn(secure bool, host route.Host, e entry) []route.Rule
 		return nil
 	case rule.Status != 0:
 		return []route.Rule{rule}
-	case !secure && (t.redirectsToHTTPS(host, e) || rule.ClientCert != nil && !rule.ClientCert.Optional):
+	case !secure && (t.redirectsToHTTPS(host, e) || (rule.ClientCert != nil && !rule.ClientCert.Optional)):
 		rule.ClientCert = nil
 		rule.Redirect = &route.Redirect{Status: http.StatusPermanentRedirect, Scheme: "https"}
 	}
@@ -346,5 +346,5 @@ func (t *translator) redirectsToHTTPS(host route.Host, e entry) bool {
 	if options.SSLRedirect != nil {
 		wanted = *options.SSLRedirect
 	}
-	return options.ForceRedirect || wanted && t.tls.covering(host) != nil
+	return options.ForceRedirect || (wanted && t.tls.covering(host) != nil)
 }

@@ -133,7 +133,7 @@ func TestCombinedChecks(t *testing.T) {
 		got := f.get("/", "X-Role: admin", login(map[bool]string{true: "ann:secret", false: "ann:x"}[password]),
 			map[bool]string{true: "Want: 200", false: "Want: 401"}[session])
 		name := fmt.Sprintf("any %v, denied %v, near %v, password %v, session %v", either, denied, near, password, session)
-		equal(t, name, got.StatusCode == http.StatusOK, !denied && (near && password && session || either && (near || password || session)))
+		equal(t, name, got.StatusCode == http.StatusOK, !denied && ((near && password && session) || (either && (near || password || session))))
 		equal(t, name+": the client's own role", got.Header.Get("Got-X-Role"), "")
 	}
 }

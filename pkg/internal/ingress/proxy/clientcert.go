@@ -106,8 +106,8 @@ func (x *exchange) checkCertificate() bool {
 		return false
 	}
 	id := x.conn.identify(state.PeerCertificates, x.rule.certCheck.pool, spec.Depth)
-	tolerated := spec.Optional && errors.Is(id.err, errNoCertificate) ||
-		spec.AnyIssuer && errors.As(id.err, new(x509.UnknownAuthorityError))
+	tolerated := (spec.Optional && errors.Is(id.err, errNoCertificate)) ||
+		(spec.AnyIssuer && errors.As(id.err, new(x509.UnknownAuthorityError)))
 	switch {
 	case id.err != nil && !tolerated:
 		x.refuseCertificate(http.StatusBadRequest, id, id.err)

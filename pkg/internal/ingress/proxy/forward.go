@@ -121,7 +121,7 @@ func isForwardingHeader(name string) bool {
 	}
 	const prefix = "X-Forwarded-"
 	name = strings.ReplaceAll(name, "_", "-")
-	return len(name) >= len(prefix) && strings.EqualFold(name[:len(prefix)], prefix) || strings.EqualFold(name, "X-Real-Ip")
+	return (len(name) >= len(prefix) && strings.EqualFold(name[:len(prefix)], prefix)) || strings.EqualFold(name, "X-Real-Ip")
 }
 
 // RoundTrip implements http.RoundTripper for the ReverseProxy: it tries endpoints until one answers.

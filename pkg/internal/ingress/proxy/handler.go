@@ -167,7 +167,7 @@ func (x *exchange) finishHeader(h http.Header) {
 	// An HTTP/1 connection cannot be reused before the request body has ended. For HTTP/2, net/http turns the header into
 	// a GOAWAY.
 	ending := x.conn.listener.draining.Load() || x.proxy.shedding.Load() > 0
-	if ending || x.request.ProtoMajor == 1 && x.body != nil && !x.body.ended.Load() {
+	if ending || (x.request.ProtoMajor == 1 && x.body != nil && !x.body.ended.Load()) {
 		x.conn.dismissed.Store(true)
 		h.Set("Connection", "close")
 	}

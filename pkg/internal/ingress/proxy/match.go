@@ -65,7 +65,7 @@ func comparablePath(value string) string {
 }
 
 func (m *matcher) matches(t *target) bool {
-	if !m.matchesPath(t.path.clean) || m.method != "" && m.method != t.request.Method || m.host.find(t.host) == nil {
+	if !m.matchesPath(t.path.clean) || (m.method != "" && m.method != t.request.Method) || m.host.find(t.host) == nil {
 		return false
 	}
 	for _, h := range m.headers {

@@ -73,7 +73,7 @@ func (x *exchange) checkPassword() (refusal int) {
 	case <-x.request.Context().Done():
 		return http.StatusServiceUnavailable
 	}
-	if known && p.remembered(key) || htpasswd.Verify(hash, password) && known {
+	if (known && p.remembered(key)) || (htpasswd.Verify(hash, password) && known) {
 		p.remember(key)
 		return 0
 	}

@@ -37,7 +37,7 @@ func (r Rule) Validate() error {
 		errs = append(errs, require(source.IsValid(), "a source range is not valid"))
 	}
 	errs = append(errs,
-		require(r.Status == 0 || r.Status >= 400 && r.Status <= 599, "status %d is not between 400 and 599", r.Status),
+		require(r.Status == 0 || (r.Status >= 400 && r.Status <= 599), "status %d is not between 400 and 599", r.Status),
 		require(r.MaxBodyBytes >= 0, "the body limit %d is negative", r.MaxBodyBytes),
 		validateAuthority(r.RewriteHost), r.RewritePath.validate(r.Match.Path),
 		r.Redirect.validate(r.Match.Path), r.CORS.validate(), r.Auth.validate(), r.ClientCert.validate())
@@ -142,7 +142,7 @@ func (c *CORS) validate() error {
 	}
 	var errs []error
 	for _, origin := range c.AllowOrigins {
-		ok := origin == "*" || isURLText(origin) && strings.Contains(origin, "://") && strings.Count(origin, "*") <= 1
+		ok := origin == "*" || (isURLText(origin) && strings.Contains(origin, "://") && strings.Count(origin, "*") <= 1)
 		errs = append(errs, require(ok, "CORS origin %q is neither * nor a scheme and a host", origin))
 	}
 	for _, name := range slices.Concat(c.AllowMethods, c.AllowHeaders, c.ExposeHeaders) {
@@ -177,7 +177,7 @@ func (h Header) validate() error {
 		return fmt.Errorf("%q is not a header name", h.Name)
 	case strings.EqualFold(h.Name, "Content-Length"), strings.EqualFold(h.Name, "Transfer-Encoding"):
 		return fmt.Errorf("header %s frames the message and cannot be changed", h.Name)
-	case strings.ContainsFunc(h.Value, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }):
+	case strings.ContainsFunc(h.Value, func(r rune) bool { return (r < ' ' && r != '\t') || r == 0x7f }):
 		return fmt.Errorf("the value of header %s contains a control character", h.Name) // the value may be a secret
 	}
 	return nil

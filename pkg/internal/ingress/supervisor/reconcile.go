@@ -42,7 +42,7 @@ func newReconciler(cfg Config, log *slog.Logger) *reconciler {
 
 // idle reports that nothing needs to be checked or retried.
 func (r *reconciler) idle() bool {
-	return r.table == nil || r.settled && r.current == nil
+	return r.table == nil || (r.settled && r.current == nil)
 }
 
 // proxyLost returns a channel that is closed when the current proxy ends.
@@ -65,7 +65,7 @@ func (r *reconciler) reconcile(ctx context.Context, table *route.Table) state {
 			r.discardCurrent(ctx, err)
 		}
 	}
-	if ctx.Err() != nil || r.settled && table == r.table {
+	if ctx.Err() != nil || (r.settled && table == r.table) {
 		return r.last
 	}
 	data, err := route.Marshal(*table)

@@ -103,7 +103,7 @@ func (r *Round) deletePack(ctx context.Context, name string) error {
 // PutTicket stores the sealed ticket, without which the owner's key opens nothing, unless the destination has it.
 func (r *Round) PutTicket(ctx context.Context, sealed []byte) error {
 	stored, err := SealedTicket(ctx, r.repo.dest, r.repo.key.ID())
-	if bytes.Equal(stored, sealed) || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if bytes.Equal(stored, sealed) || (err != nil && !errors.Is(err, fs.ErrNotExist)) {
 		return err
 	}
 	return r.put(ctx, ticketName, sealed)

@@ -241,7 +241,7 @@ func (h *Holder) due(images []peer.Image, needed bool) []peer.Image {
 	return slices.DeleteFunc(slices.Clone(images), func(img peer.Image) bool {
 		last := h.attempts[img.Name]
 		fresh := last.began.After(h.changedAt) && time.Since(last.began) < checkEvery/2
-		return img.Needed != needed || fresh && last.State == peer.State{Ready: true} && slices.Equal(last.tags, img.Tags)
+		return img.Needed != needed || (fresh && last.State == peer.State{Ready: true} && slices.Equal(last.tags, img.Tags))
 	})
 }
 

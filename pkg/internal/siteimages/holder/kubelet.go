@@ -122,7 +122,7 @@ func (s *imageService) PullImage(ctx context.Context, r *cri.PullImageRequest) (
 		if err == nil && staged {
 			s.recheck() // the tag may have moved
 		}
-		if err == nil || ctx.Err() != nil || !pinned && errors.Is(store.Explain(err), store.ErrRefused) {
+		if err == nil || ctx.Err() != nil || (!pinned && errors.Is(store.Explain(err), store.ErrRefused)) {
 			return resp, err
 		}
 		s.cfg.Log.Info("pull failed; the pod starts from the site's copy", "image", name, "err", err)

@@ -73,7 +73,7 @@ func (h *Holder) place(ctx context.Context, p placement) (placed, error) {
 			return incomplete
 		}
 		hold, err = s.HoldOf(ctx, key)
-		if err != nil || copied || hold.Root != root || p.pin && !hold.Pinned || incomplete == nil && !h.whole(ctx, hold) {
+		if err != nil || copied || hold.Root != root || (p.pin && !hold.Pinned) || (incomplete == nil && !h.whole(ctx, hold)) {
 			if hold, err = s.Hold(ctx, key, img, p.pin); err != nil {
 				return err
 			}

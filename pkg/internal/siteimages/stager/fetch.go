@@ -93,7 +93,7 @@ func (s *Stager) meter(f *fetch) func(done, total int64) {
 		defer s.mu.Unlock()
 		// An attempt that has got nowhere yet must not look like a step back, nor like the end of the last one's
 		// problem.
-		if done > 0 || f.doneBytes == 0 && total > 0 {
+		if done > 0 || (f.doneBytes == 0 && total > 0) {
 			f.doneBytes, f.totalBytes = done, total
 		}
 		if resumedAt == 0 {

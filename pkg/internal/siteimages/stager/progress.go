@@ -60,7 +60,7 @@ func (v view) progress(set staging.Set, kubeletMayPull bool, now time.Time) stag
 	p := staging.Progress{Complete: true}
 	lack := func(img staging.Image, err error, permanent bool) {
 		p.Complete = false
-		if err != nil && (p.Problem == nil || permanent && !p.Permanent) {
+		if err != nil && (p.Problem == nil || (permanent && !p.Permanent)) {
 			short, _, _ := strings.Cut(img.Reference, "@") // reports have one line
 			p.Problem, p.Permanent = fmt.Errorf("image %s: %w", short, err), permanent
 		}
@@ -116,6 +116,6 @@ func (v view) lacking(key store.Key, o *origin) []string {
 	return slices.DeleteFunc(slices.Clone(o.nodes), func(node string) bool {
 		// A pull would not bring back the blob of a layer that is unpacked.
 		r := v.reports[node]
-		return r.err != nil || !r.states[key.Name].Missing || !o.hub && r.states[key.Name].Ready
+		return r.err != nil || !r.states[key.Name].Missing || (!o.hub && r.states[key.Name].Ready)
 	})
 }

@@ -103,7 +103,7 @@ func (s *Store) Hold(ctx context.Context, k Key, img Image, pin bool) (Hold, err
 		return Hold{}, err
 	}
 	record := images.Image{Name: k.record(), Target: target, Labels: map[string]string{labelManaged: "managed"}}
-	if old, err := s.HoldOf(ctx, k); pin || err == nil && old.Pinned {
+	if old, err := s.HoldOf(ctx, k); pin || (err == nil && old.Pinned) {
 		record.Labels[labelPinned] = "pinned"
 	}
 	// The hold lists every blob itself, so that dropping a corrupt manifest does not release the layers.

@@ -95,7 +95,7 @@ func (c *Chunk) readLines(f file, rotated bool) error {
 			return err
 		}
 		neverEnds := c.Next.Offset == start && (rotated || len(raw) == maxReadBytes)
-		if len(raw) == 0 || err != nil && !neverEnds {
+		if len(raw) == 0 || (err != nil && !neverEnds) {
 			break
 		}
 		c.Next.Offset += int64(len(raw))
@@ -168,7 +168,7 @@ func open(path string) (file, error) {
 	start, readErr := io.ReadAll(io.LimitReader(f, headBytes))
 	info, statErr := f.Stat()
 	line, _, complete := bytes.Cut(start, []byte{'\n'})
-	if readErr != nil || statErr != nil || !complete && len(start) < headBytes {
+	if readErr != nil || statErr != nil || (!complete && len(start) < headBytes) {
 		return file{}, errors.Join(readErr, statErr, f.Close())
 	}
 	hash := fnv.New64a()

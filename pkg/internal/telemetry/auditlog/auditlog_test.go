@@ -154,7 +154,7 @@ func FuzzRead(f *testing.F) {
 		text := events("a", 1) + middle + "\n" + session
 		r := read(t, files{current: text})
 		got := slices.Collect(strings.Lines(r.text.String()))
-		if got[len(got)-1] != session || len(got) != strings.Count(text, "\n") && len(r.gaps) == 0 {
+		if got[len(got)-1] != session || (len(got) != strings.Count(text, "\n") && len(r.gaps) == 0) {
 			t.Errorf("lines are lost without a gap: %q", got)
 		}
 	})

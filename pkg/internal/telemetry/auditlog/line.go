@@ -71,7 +71,7 @@ func (c *Chunk) checkSequence(e event) {
 		c.addGap("numbered events are not in the files", number-expected)
 	}
 	// A connection that outlives the API server's drain can add an event after the last one.
-	c.Next.Stopped = e.Annotations[telemetry.AuditLast] != "" || c.Next.Stopped && run == c.Next.Run
+	c.Next.Stopped = e.Annotations[telemetry.AuditLast] != "" || (c.Next.Stopped && run == c.Next.Run)
 	c.Next.Run, c.Next.Number = run, number
 }
 

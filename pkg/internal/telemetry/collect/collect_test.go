@@ -92,7 +92,7 @@ func TestTelemetryReadsWhatPrometheusReads(t *testing.T) {
 		for _, found := range regexp.MustCompile(`(?s)__name__ sales_total}.*?}\] (\d+)`).FindAllStringSubmatch(got, -1) {
 			sum += checktest.Must(strconv.Atoi(found[1]))
 		}
-		if strings.Contains(got, "scrapes fail") != page.Unreadable || !page.Unreadable && sum != expositiontest.Sales {
+		if strings.Contains(got, "scrapes fail") != page.Unreadable || (!page.Unreadable && sum != expositiontest.Sales) {
 			t.Errorf("%s: %s", page.Name, got)
 		}
 	}

@@ -167,7 +167,7 @@ func matches(filter, topic string) bool {
 		if level == "#" {
 			return true
 		}
-		if i == len(levels) || level != "+" && level != levels[i] {
+		if i == len(levels) || (level != "+" && level != levels[i]) {
 			return false
 		}
 	}

@@ -199,7 +199,7 @@ func (s *Shipper) gather(ctx context.Context, r *round) (batches []telemetry.Bat
 		}
 		b.Node, b.Stream = q.node, q.stream // a node speaks only for itself
 		cost := len(b.Data) + len(b.Node) + batchOverheadBytes
-		if len(batches) == 0 || b.Stream == telemetry.Audit && batches[len(batches)-1].Stream != b.Stream {
+		if len(batches) == 0 || (b.Stream == telemetry.Audit && batches[len(batches)-1].Stream != b.Stream) {
 			cost += requestOverheadBytes
 		}
 		if !s.budget.take(int64(cost), r.settings.BytesPerDay, s.cfg.Now()) {

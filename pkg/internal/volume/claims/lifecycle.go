@@ -69,7 +69,7 @@ func isRefusal(c corev1.PersistentVolumeClaimCondition) bool {
 // setRefusal records in a claim why its volume cannot grow, or clears that. It writes once for each request, because
 // the cause names the free space, which changes all the time.
 func (p *pass) setRefusal(ctx context.Context, claim *corev1.PersistentVolumeClaim, cause error) error {
-	if cause == nil && !slices.ContainsFunc(claim.Status.Conditions, isRefusal) || cause != nil && claimstatus.Refusal(claim) != "" {
+	if (cause == nil && !slices.ContainsFunc(claim.Status.Conditions, isRefusal)) || (cause != nil && claimstatus.Refusal(claim) != "") {
 		return nil
 	}
 	claim = claim.DeepCopy()

@@ -36,7 +36,7 @@ func TestARefusedResizeShowsUntilItIsWithdrawn(t *testing.T) {
 		if claim, err = client.CoreV1().PersistentVolumeClaims("shop").Get(t.Context(), "db", metav1.GetOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		if wrote != step.writes || !strings.HasPrefix(claimstatus.ResizeFailure(claim), step.want) || step.want == "" && len(claim.Status.Conditions) > 0 {
+		if wrote != step.writes || !strings.HasPrefix(claimstatus.ResizeFailure(claim), step.want) || (step.want == "" && len(claim.Status.Conditions) > 0) {
 			t.Errorf("%+v: wrote %v, and the conditions are %v", step, wrote, claim.Status.Conditions)
 		}
 	}

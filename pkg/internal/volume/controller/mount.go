@@ -47,7 +47,7 @@ func (c *Controller) Stage(ctx context.Context, id, path string, options []strin
 
 func (c *Controller) stage(ctx context.Context, id, path string, options []string) error {
 	// After a restart of atoll the kubelet stages everything again, which must work without quorum too.
-	if m, found, err := c.mountAt(ctx, id, path); err != nil || found && !m.Broken {
+	if m, found, err := c.mountAt(ctx, id, path); err != nil || (found && !m.Broken) {
 		return err
 	}
 	e, err := c.awaitOwnership(ctx, id)

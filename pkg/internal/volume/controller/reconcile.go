@@ -138,7 +138,7 @@ func (l *siteLoop) replaceOwner(ctx context.Context, e catalog.Entry, site repor
 	if e.TiedTo != "" && !e.Filling() { // whichever server fills a volume owns it meanwhile
 		owner = e.TiedTo
 	}
-	if owner == e.Record.Owner || e.Mounted && !l.lasted("ownerless "+e.Record.ID, podHeadStart) || !l.cfg.Leads() {
+	if owner == e.Record.Owner || (e.Mounted && !l.lasted("ownerless "+e.Record.ID, podHeadStart)) || !l.cfg.Leads() {
 		return nil
 	}
 	return l.change(ctx, e, e.Record.WithOwner(owner), "volume has a new owner")
@@ -170,7 +170,7 @@ func (l *siteLoop) restartBroken(ctx context.Context, mounts []supervisor.Mount)
 	for _, pod := range pods {
 		i := slices.IndexFunc(mounts, func(m supervisor.Mount) bool { return strings.Contains(m.Dir, "/pods/"+string(pod.UID)+"/") })
 		grace := int64(brokenGraceSeconds)
-		if ending := pod.DeletionGracePeriodSeconds; i < 0 || ending != nil && *ending <= grace {
+		if ending := pod.DeletionGracePeriodSeconds; i < 0 || (ending != nil && *ending <= grace) {
 			continue
 		}
 		failed := l.cfg.Client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{

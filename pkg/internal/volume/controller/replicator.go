@@ -84,7 +84,7 @@ func (c *Controller) swap(ctx context.Context, old, next record.Record) (record.
 		return nil
 	})
 	// A volume that was deleted or reset has no record any more. One without an owner fences the engine that asks.
-	if errors.Is(err, api.ErrNotFound) || errors.Is(err, record.ErrConflict) && e.Record.ID != old.ID {
+	if errors.Is(err, api.ErrNotFound) || (errors.Is(err, record.ErrConflict) && e.Record.ID != old.ID) {
 		gone := old
 		gone.Generation, gone.Owner, gone.Writer = old.Generation+1, "(deleted)", ""
 		return gone, record.ErrConflict

@@ -100,8 +100,8 @@ func (c *Controller) create(ctx context.Context, spec api.Spec, owner string, pr
 	if err != nil {
 		return v, err
 	}
-	sameSource := e.Source == spec.Source || e.Source != nil && spec.Source != nil && *e.Source == *spec.Source
-	if !sameSource || e.Snapshot != spec.Snapshot || spec.SizeBytes != 0 && !spec.Snapshot && e.Record.Size != spec.SizeBytes {
+	sameSource := e.Source == spec.Source || (e.Source != nil && spec.Source != nil && *e.Source == *spec.Source)
+	if !sameSource || e.Snapshot != spec.Snapshot || (spec.SizeBytes != 0 && !spec.Snapshot && e.Record.Size != spec.SizeBytes) {
 		return v, api.Errorf(api.ErrConflict, "volume %s exists, with another size or source", spec.ID)
 	}
 	return c.describe(c.catalog.Cached(), e)[0], nil

@@ -35,7 +35,7 @@ func (c *Controller) OwnCopies(ctx context.Context) (copies []survivor.Copy, err
 		held := local[r.ID].Copy
 		own := survivor.Copy{
 			Volume: e.ID, Current: r.IsCurrent(c.cfg.Node) && !r.Unverified,
-			Unusable: !r.Placed(c.cfg.Node) || held != nil && held.Open && held.Marks.Partial,
+			Unusable: !r.Placed(c.cfg.Node) || (held != nil && held.Open && held.Marks.Partial),
 		}
 		if claim, ok := claimed[e.ID]; ok {
 			own.Claim = claim.String()

@@ -156,7 +156,7 @@ func (c controller) DeleteVolume(ctx context.Context, r *spec.DeleteVolumeReques
 // delete keeps a call for a snapshot from deleting a volume, and the other way round: both share one set of IDs.
 func (c controller) delete(ctx context.Context, id string, snapshot bool) error {
 	v, err := c.volumes.Get(ctx, id)
-	if errors.Is(err, api.ErrNotFound) || err == nil && v.Snapshot != snapshot {
+	if errors.Is(err, api.ErrNotFound) || (err == nil && v.Snapshot != snapshot) {
 		return nil
 	} else if err != nil {
 		return err

@@ -188,7 +188,7 @@ func (e *Engine) swap(ctx context.Context, transition func(record.Record) (recor
 		e.mu.Lock()
 		old, claimed := e.record, e.claimed
 		e.mu.Unlock()
-		if old.Owner != e.cfg.Node || claimed && old.Writer != e.writer {
+		if old.Owner != e.cfg.Node || (claimed && old.Writer != e.writer) {
 			e.stop(ErrFenced)
 			return old, ErrFenced
 		}

@@ -89,7 +89,7 @@ type Migrator struct {
 func (m *Migrator) Reconcile(ctx context.Context) {
 	volumes, _ := m.Volumes.List(labels.Everything()) // a cache
 	for _, pv := range volumes {
-		if claims.LocalNode(pv) != m.Node || pv.Annotations[claims.MigrationPlan] == "" && !m.requested(pv) {
+		if claims.LocalNode(pv) != m.Node || (pv.Annotations[claims.MigrationPlan] == "" && !m.requested(pv)) {
 			continue
 		}
 		err := m.migrate(ctx, pv.Name)

@@ -207,7 +207,7 @@ func (m *Migrator) editClaim(ctx context.Context, p plan, change func(*corev1.Pe
 		}
 		return err
 	})
-	if apierrors.IsNotFound(err) || err == nil && claim.UID != p.Claim.UID {
+	if apierrors.IsNotFound(err) || (err == nil && claim.UID != p.Claim.UID) {
 		return nil, nil
 	}
 	return claim, err

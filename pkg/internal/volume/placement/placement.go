@@ -119,7 +119,7 @@ func Initial(servers Servers, preferred string, needBytes int64) (nodes []string
 // nowhere else. Errors: api.ErrNoSpace.
 func Sole(servers Servers, preferred string, needBytes int64) (nodes []string, err error) {
 	ranked := servers.ranked(preferred)
-	if len(ranked) == 0 || servers.Has(preferred) && ranked[0].Name != preferred {
+	if len(ranked) == 0 || (servers.Has(preferred) && ranked[0].Name != preferred) {
 		return nil, remedy.Wrap(fmt.Errorf("server %s is to hold the only copy, and does not answer", preferred),
 			"switch %[1]s on, or finish its upgrade; if it is lost for good, run `atoll member remove --abandon-volumes --yes %[1]s`", preferred)
 	}
@@ -163,7 +163,7 @@ func Adjust(r record.Record, servers Servers, current []string, needBytes int64)
 			drop = node != r.Owner && safe >= Copies
 		} else {
 			// Dropping down to one placed copy is Survive's decision, because it lowers the copies that a write needs.
-			drop = count(r.Nodes, others) >= 2 && (r.Stamp == 0 || safe >= 2 || safe == 1 && !r.IsCurrent(node))
+			drop = count(r.Nodes, others) >= 2 && (r.Stamp == 0 || safe >= 2 || (safe == 1 && !r.IsCurrent(node)))
 		}
 		if next, err := r.Unplace(node); drop && err == nil && !r.Unverified {
 			return next
@@ -197,7 +197,7 @@ func Survive(r record.Record, servers Servers, node string, marks record.Marks) 
 // be writing. So does one that no other server could open: a till that goes on with one copy must not be fenced.
 func Owner(r record.Record, mounted bool, servers Servers) string {
 	owner, member := servers.Find(r.Owner)
-	if owner.Liveness == Up || mounted && owner.Liveness == Silent || member && len(missing(r, servers)) > 0 {
+	if owner.Liveness == Up || (mounted && owner.Liveness == Silent) || (member && len(missing(r, servers)) > 0) {
 		return r.Owner
 	}
 	up := slices.DeleteFunc(slices.Clone(servers), func(s Server) bool { return s.Liveness != Up })

@@ -50,7 +50,7 @@ func TestInitial(t *testing.T) {
 		{name: "no members are known", refusal: "0 of 0 answer"},
 	} {
 		nodes, err := placement.Initial(site(row.servers), row.preferred, size)
-		if got := strings.Join(nodes, " "); got != row.want || err != nil && !strings.Contains(err.Error(), row.refusal) {
+		if got := strings.Join(nodes, " "); got != row.want || (err != nil && !strings.Contains(err.Error(), row.refusal)) {
 			t.Errorf("%s: got %q, %v", row.name, got, err)
 		}
 	}
@@ -105,7 +105,7 @@ func TestSurvive(t *testing.T) {
 		{"the datastore was restored", "n1", volume("n1", "n1 n2 n3", "n1 n2 n3").Restored(), stamped, false},
 	} {
 		got := placement.Survive(row.record, site(row.servers), "n1", row.marks)
-		if row.alone && (got.Owner != "n1" || !slices.Equal(got.Current, []string{"n1"}) || got.MinCopies() != 1) || !row.alone && !got.Equal(row.record) {
+		if (row.alone && (got.Owner != "n1" || !slices.Equal(got.Current, []string{"n1"}) || got.MinCopies() != 1)) || (!row.alone && !got.Equal(row.record)) {
 			t.Errorf("%s: got %+v", row.name, got)
 		}
 	}
@@ -133,7 +133,7 @@ func TestOwnerAndTakeover(t *testing.T) {
 			t.Errorf("%s: the owner is %s, want %s", row.name, got, row.owner)
 		}
 		err := placement.CheckTakeover(row.record, row.mounted, site(row.servers), "n3")
-		if (err == nil) != (row.refusal == "") || err != nil && !strings.Contains(err.Error(), row.refusal) {
+		if (err == nil) != (row.refusal == "") || (err != nil && !strings.Contains(err.Error(), row.refusal)) {
 			t.Errorf("%s: the takeover gives %v, want %q", row.name, err, row.refusal)
 		}
 	}

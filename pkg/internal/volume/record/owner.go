@@ -66,7 +66,7 @@ func (r Record) Sources(found map[string]Marks) ([]string, error) {
 			sources = append(sources, node)
 		}
 	}
-	if len(sources) == 0 || unverified && len(absent) > 0 {
+	if len(sources) == 0 || (unverified && len(absent) > 0) {
 		return nil, &MissingError{Nodes: absent, All: unverified}
 	}
 	return sources, nil

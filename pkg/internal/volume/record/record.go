@@ -82,7 +82,7 @@ func (r Record) Validate() error {
 		return fmt.Errorf("volume %s has no valid owner", r.ID)
 	case len(r.Nodes) == 0 || len(r.Nodes) > MaxCopies:
 		return fmt.Errorf("volume %s must have 1 to %d copies, not %d", r.ID, MaxCopies, len(r.Nodes))
-	case r.Stamp > r.Epoch || (r.Stamp == 0) != (len(r.Current) == 0) && !r.Unverified:
+	case r.Stamp > r.Epoch || ((r.Stamp == 0) != (len(r.Current) == 0) && !r.Unverified):
 		return fmt.Errorf("volume %s: stamp %d does not fit epoch %d and current copies %q", r.ID, r.Stamp, r.Epoch, r.Current)
 	}
 	for i, node := range r.Nodes {

@@ -51,7 +51,7 @@ func TestSources(t *testing.T) {
 	} {
 		got, err := c.record.Sources(c.found)
 		missing, refused := errors.AsType[*record.MissingError](err)
-		if !slices.Equal(got, c.want) || refused != (c.want == nil) || refused && !slices.Equal(missing.Nodes, c.missing) {
+		if !slices.Equal(got, c.want) || refused != (c.want == nil) || (refused && !slices.Equal(missing.Nodes, c.missing)) {
 			t.Errorf("%s: %q, %v", c.name, got, err)
 		}
 	}

@@ -39,7 +39,7 @@ func (r Record) Unplace(node string) (Record, error) {
 	if !r.Placed(node) {
 		return r, nil
 	}
-	if len(r.Nodes) == 1 || len(r.Current) == 1 && r.IsCurrent(node) && !r.Unverified {
+	if len(r.Nodes) == 1 || (len(r.Current) == 1 && r.IsCurrent(node) && !r.Unverified) {
 		return r, fmt.Errorf("give up the copy of volume %s on %s: %w", r.ID, node, ErrLastCopy)
 	}
 	n := r
@@ -94,7 +94,7 @@ func (r Record) Recover(survivor string, marks Marks) (Record, Survival) {
 	unused := r.Stamp == 0 && !r.Unverified
 	survival := Behind
 	switch {
-	case unused || !r.Unverified && r.vouchesFor(survivor, marks):
+	case unused || (!r.Unverified && r.vouchesFor(survivor, marks)):
 		survival = Complete
 	case !r.Placed(survivor) || marks.Promised == 0:
 		return r, Lost

@@ -113,11 +113,11 @@ func (d description) withoutSource() bool {
 func (d description) lost() bool {
 	found := d.Nodes.Marks(d.record)
 	for _, s := range d.Servers {
-		if marks, open := found[s.Name]; !open && d.record.Placed(s.Name) || marks.Stamp > 0 {
+		if marks, open := found[s.Name]; (!open && d.record.Placed(s.Name)) || marks.Stamp > 0 {
 			return false
 		}
 	}
-	return d.withoutSource() && d.record.Stamp > 0 || d.tiedTo != "" && len(d.Servers) > 0 && !d.Servers.Has(d.tiedTo)
+	return (d.withoutSource() && d.record.Stamp > 0) || (d.tiedTo != "" && len(d.Servers) > 0 && !d.Servers.Has(d.tiedTo))
 }
 
 func (d description) assess() (api.State, *api.Problem) {

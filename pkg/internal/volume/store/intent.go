@@ -128,7 +128,7 @@ func (c *Copy) settle(idleUpTo uint64) {
 		found = found || idle(region, entry)
 	}
 	c.mu.RUnlock()
-	if c.Err() != nil || found && c.syncAll() != nil {
+	if c.Err() != nil || (found && c.syncAll() != nil) {
 		return
 	}
 

@@ -137,7 +137,7 @@ func (s *Supervisor) Expand(ctx context.Context, volume string, minBytes int64) 
 	err = s.exclusively("grow", volume, func() error {
 		state, err := s.Await(ctx, func(state State) bool {
 			v := state.Volumes[volume]
-			return state.Known && (v.Attachment == "" || v.Engine != nil && v.Engine.Size >= minBytes)
+			return state.Known && (v.Attachment == "" || (v.Engine != nil && v.Engine.Size >= minBytes))
 		})
 		if err != nil {
 			return fmt.Errorf("wait for the copies to grow: %w", err)

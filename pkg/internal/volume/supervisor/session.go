@@ -133,7 +133,7 @@ func (c *session) startSwaps(ctx context.Context, waiting []control.Swap) {
 // its report.
 func (c *session) stopIfDue(ctx context.Context, state control.State) (stopped bool) {
 	desired := c.latestDesired()
-	if desired == nil || !c.outdated && (len(state.Volumes) > 0 || c.needed(desired)) {
+	if desired == nil || (!c.outdated && (len(state.Volumes) > 0 || c.needed(desired))) {
 		return false
 	}
 	for _, v := range state.Volumes {

@@ -27,7 +27,7 @@ func (s Servers) Client() *http.Client { return s.HTTP }
 func (s Servers) URL(_ context.Context, node string) (string, error) {
 	leader := s.Store.Status().Group.Leader
 	for _, m := range s.Store.Members() {
-		if m.ID == leader && node == "" || m.Name == node && node != "" {
+		if (m.ID == leader && node == "") || (m.Name == node && node != "") {
 			return formation.PathOn(formation.BoxOf(m.PeerURLs), ""), nil
 		}
 	}

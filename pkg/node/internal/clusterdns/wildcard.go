@@ -63,7 +63,7 @@ func (w *Wildcards) Run(ctx context.Context, ready func()) error {
 func (w *Wildcards) due(age time.Duration) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return age >= wildcardEvery || w.asked && age >= wildcardWhenAsked
+	return age >= wildcardEvery || (w.asked && age >= wildcardWhenAsked)
 }
 
 func (w *Wildcards) check(ctx context.Context, server string, search []string) {

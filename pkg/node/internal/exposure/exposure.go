@@ -35,7 +35,7 @@ func BalancerAddress(addr netip.Addr, networks func() settings.Networks) func(*c
 		decision := meta.FindStatusCondition(svc.Status.Conditions, servicelb.Condition)
 		_, excluded := node.Labels[corev1.LabelNodeExcludeBalancers]
 		if excluded || !servicelb.Ours(svc) || decision == nil ||
-			decision.Reason != servicelb.Assigned && decision.Reason != servicelb.NoLocalEndpoints {
+			(decision.Reason != servicelb.Assigned && decision.Reason != servicelb.NoLocalEndpoints) {
 			return ""
 		}
 		return addr.String()

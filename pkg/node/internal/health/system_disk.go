@@ -31,7 +31,7 @@ func SystemDiskProblems(dataDir string) (problems []status.Problem) {
 func systemDiskProblem(dir string, fs unix.Statfs_t) []status.Problem {
 	used := func(free, total uint64) uint64 { return 100 * (total - min(free, total)) / max(total, 1) }
 	percent := max(used(fs.Bavail, fs.Blocks), used(fs.Ffree, fs.Files))
-	if percent < systemDiskPercent || fs.Flags&unix.ST_RDONLY != 0 && fs.Bavail == 0 { // a read-only image is always full
+	if percent < systemDiskPercent || (fs.Flags&unix.ST_RDONLY != 0 && fs.Bavail == 0) { // a read-only image is always full
 		return nil
 	}
 	return []status.Problem{{

@@ -103,7 +103,7 @@ func whyStuck(pod *corev1.Pod, now time.Time) string {
 			ended = c.LastTerminationState.Terminated
 		}
 		switch {
-		case ended != nil && (waiting != nil || ended.ExitCode != 0 && c.RestartCount > 1):
+		case ended != nil && (waiting != nil || (ended.ExitCode != 0 && c.RestartCount > 1)):
 			return fmt.Sprintf("container %s keeps exiting (%s, exit code %d)", c.Name, cmp.Or(ended.Reason, "Error"), ended.ExitCode)
 		case waiting == nil || slices.Contains([]string{"", "ContainerCreating", "PodInitializing"}, waiting.Reason):
 		case strings.Contains(waiting.Reason, "Image"):

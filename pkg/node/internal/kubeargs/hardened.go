@@ -80,7 +80,7 @@ func hardenedPlugins(cfg config.Config) (enabled, omitted []string) {
 	_, ownFile := user[admissionFlag]
 	enabled = []string{"NodeRestriction"}
 	for _, name := range []string{"DenyServiceExternalIPs", "EventRateLimit"} {
-		if strings.Contains(user["disable-admission-plugins"], name) || ownFile && name == "EventRateLimit" {
+		if strings.Contains(user["disable-admission-plugins"], name) || (ownFile && name == "EventRateLimit") {
 			omitted = append(omitted, name)
 		} else {
 			enabled = append(enabled, name)

@@ -27,7 +27,7 @@ func TestUpstreamHasTheFlagsOfTheProfile(t *testing.T) {
 	l.Config.ControllerManagerArgs, l.Config.SchedulerArgs = flags["kube-controller-manager"].List(), flags["kube-scheduler"].List()
 	checktest.NoError(t, kubeargs.Check(l))
 	for name, plain := range allFlags(t, "profile: default") {
-		if plain["tls-cipher-suites"] != "" || flags[name]["tls-cipher-suites"] == "" && name != "kube-proxy" {
+		if plain["tls-cipher-suites"] != "" || (flags[name]["tls-cipher-suites"] == "" && name != "kube-proxy") {
 			t.Errorf("%s has %v by default, and %v when hardened", name, plain, flags[name])
 		}
 	}

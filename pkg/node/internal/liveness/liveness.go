@@ -95,7 +95,7 @@ func (c Checker) Answers(ctx context.Context, addr netip.Addr) bool {
 	if err != nil {
 		c.Log.Debug("a node was not asked on the LAN", "address", addr, "err", err)
 	}
-	return err != nil || yes && !c.locked(ctx, addr)
+	return err != nil || (yes && !c.locked(ctx, addr))
 }
 
 // locked reports whether an encrypted node has booted without unlocking its disk. Such a node runs no pods, and may

@@ -54,7 +54,7 @@ func vacate(ctx context.Context, nodes members.KubeNodes, list func() []*etcdser
 	}
 	// A server is a member before it has a Node, so a list that is read after the Node lacks no new server.
 	for _, m := range list() {
-		if m.Name == name || fingerprint != "" && formation.BoxOf(m.PeerURLs) == fingerprint {
+		if m.Name == name || (fingerprint != "" && formation.BoxOf(m.PeerURLs) == fingerprint) {
 			return false, nil
 		}
 	}

@@ -233,7 +233,7 @@ func TestAttach(t *testing.T) {
 	} {
 		a := attach(payment(), []link{row.link}, nodeIP)
 		if fmt.Sprint(a.links) != row.filtered || a.own.IsValid() != (row.fault == "") ||
-			row.fault != "" && (!strings.Contains(fmt.Sprint(a.fault), row.fault) || remedy.Of(a.fault) == "") {
+			(row.fault != "" && (!strings.Contains(fmt.Sprint(a.fault), row.fault) || remedy.Of(a.fault) == "")) {
 			t.Errorf("%v: %+v", row.link, a)
 		}
 	}

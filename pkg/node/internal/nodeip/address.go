@@ -86,7 +86,7 @@ func (t *Tracker) await(ctx context.Context) (netip.Addr, error) {
 // checkUplink returns an error if addr is not on the home uplink and the node has not used addr before. At the first
 // start, the uplink with the default route counts as home.
 func (t *Tracker) checkUplink(addr netip.Addr) error {
-	if last, err := t.savedAddress(); len(t.cfg.Fixed) > 0 || err == nil && last == addr {
+	if last, err := t.savedAddress(); len(t.cfg.Fixed) > 0 || (err == nil && last == addr) {
 		return nil
 	}
 	at := uplinkOf(addr)

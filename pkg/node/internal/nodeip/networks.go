@@ -10,7 +10,7 @@ import (
 // unfit reports whether an address must never become the node IP. A virtual IP moves between servers, and a further
 // network would then carry the API and the pods' traffic.
 func (t *Tracker) unfit(addr netip.Addr) bool {
-	return slices.Contains(t.cfg.VIPs(), addr) || t.cfg.Networks != nil && t.cfg.Networks().Contain(addr)
+	return slices.Contains(t.cfg.VIPs(), addr) || (t.cfg.Networks != nil && t.cfg.Networks().Contain(addr))
 }
 
 // NotMainLAN is NotLAN that also holds for the interfaces of further networks, on which discovery must not probe.

@@ -86,7 +86,7 @@ func (t *Tracker) observe(last int) (v observation, err error) {
 	var sibling netip.Addr
 	for _, a := range addrs {
 		addr, ok := netip.AddrFromSlice(a.IP.To4())
-		if !ok || a.Label == fallbackLink || t.unfit(addr) && addr != t.addr {
+		if !ok || a.Label == fallbackLink || (t.unfit(addr) && addr != t.addr) {
 			continue
 		}
 		if links[addr] = a.LinkIndex; a.LinkIndex == last && !sibling.IsValid() {

@@ -55,7 +55,7 @@ func podOf(pod *corev1.Pod) collect.Pod {
 	}
 	p.Address, _ = netip.ParseAddr(pod.Status.PodIP) // a pod without one is not scraped
 	for _, c := range pod.Status.Conditions {
-		p.Ready = p.Ready || c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+		p.Ready = p.Ready || (c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue)
 	}
 	for _, c := range pod.Status.ContainerStatuses {
 		p.Restarts += int(c.RestartCount)

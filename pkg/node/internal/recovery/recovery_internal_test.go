@@ -303,7 +303,7 @@ func TestRefuseIfNeeded(t *testing.T) {
 		for _, n := range row.answer {
 			met.Boxes = append(met.Boxes, fmt.Sprintf("%064x", n))
 		}
-		if err := refuseIfNeeded(row.self, row.members, last, met); (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+		if err := refuseIfNeeded(row.self, row.members, last, met); (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 			t.Errorf("%s: %v", row.name, err)
 		}
 	}

@@ -40,7 +40,7 @@ func choose(pod *corev1.Pod, groups map[uint64][]*corev1.Pod, teamOf owner.Teams
 	_, workload := podowner.Of(pod)
 	conflicts := func(other *corev1.Pod) bool {
 		_, name := podowner.Of(other)
-		return other.Namespace == pod.Namespace && name == workload || teamOf(other.Namespace) != teamOf(pod.Namespace)
+		return (other.Namespace == pod.Namespace && name == workload) || teamOf(other.Namespace) != teamOf(pod.Namespace)
 	}
 	size := 0
 	for _, group := range groups {

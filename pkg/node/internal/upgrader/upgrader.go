@@ -194,7 +194,7 @@ func (u *Upgrader) stagePrevious(ctx context.Context, want string) (p upgrade.Pr
 		defer file.Close()
 		p, err = u.slot.Stage(ctx, file, want)
 	}
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, upgrade.ErrNotIt) && !errors.As(err, new(upgrade.Refusal)) {
+	if errors.Is(err, fs.ErrNotExist) || (errors.Is(err, upgrade.ErrNotIt) && !errors.As(err, new(upgrade.Refusal))) {
 		u.mu.Lock()
 		u.lost = want
 		u.mu.Unlock()

@@ -170,7 +170,7 @@ func (m *member) installedServers() int {
 
 // recordGrowth reports whether the site has ever had several servers, and keeps that fact for after their loss.
 func (m *member) recordGrowth() bool {
-	if m.TokenServers > 1 && !exists(m.BeganAlone) || exists(m.HadPeers) {
+	if (m.TokenServers > 1 && !exists(m.BeganAlone)) || exists(m.HadPeers) {
 		return true
 	}
 	peer := func(p *etcdserverpb.Member) bool { return p.Name != "" && p.Name != m.Node }

@@ -74,7 +74,7 @@ func Replace[T Object](f *Feed, objects []T) {
 	for _, object := range objects {
 		name := cache.MetaObjectToName(object)
 		e := old.entries[name]
-		if e == nil || e.source != Object(object) && !equality.Semantic.DeepEqual(e.source, object) {
+		if e == nil || (e.source != Object(object) && !equality.Semantic.DeepEqual(e.source, object)) {
 			next.version++
 			e = &entry{version: next.version, source: object, served: f.stamp(object, next.version)}
 		}
