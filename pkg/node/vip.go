@@ -7,6 +7,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/volume/supervisor"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/node/internal/health"
+	"github.com/atollhq/atoll/pkg/node/internal/membership"
 	"github.com/atollhq/atoll/pkg/node/internal/virtualip"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
@@ -20,7 +21,7 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	local := &health.APIProbe{URL: n.cfg.LocalURL() + "/readyz", CAFile: n.paths.ServerCA.Cert, CertFile: n.paths.AgentClient, Leads: site.leads.Leads}
 	local.Servers = site.box.Servers
 	cfg := virtualip.Server{
-		NodeIP: n.addr, Memory: vip.InDatastore(site.client), Leadership: site.leads, Datastore: site.store, API: local, Components: g.Status,
+		NodeIP: n.addr, Memory: vip.InDatastore(site.client), Leadership: membership.Majority{Store: site.store}, Datastore: site.store, API: local, Components: g.Status,
 		ShedConnections: site.shedConnections, Unfit: site.fitness.Unfit, OthersHaveQuorum: site.fitness.OthersHaveQuorum,
 		Certify: func() error {
 			set, err := pki.Ensure(n.cfg.DataDir, n.subject(), n.clock, n.log)

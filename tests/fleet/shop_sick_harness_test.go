@@ -41,13 +41,18 @@ type sickCase struct {
 
 func (c sickCase) String() string { return c.name + "/" + string(c.place) }
 
-// openSickShop opens a shop whose pods prefer the nodes with the labels prefer/db and prefer/till. The till keeps the
-// database out of its readiness probe, as the manual advises. The disks are small, so that a pod fills one soon.
+// openSickShop opens a shop whose disks are small, so that a pod fills one soon.
 func openSickShop(t *testing.T) *shop {
+	return openShop(t, shopOptions{sickly: true, customers: true, diskMB: 2000, editFiles: placeByLabels(t)})
+}
+
+// placeByLabels makes the pods prefer the nodes with the labels prefer/db and prefer/till. The till keeps the database
+// out of its readiness probe, as the manual advises.
+func placeByLabels(t *testing.T) func(files map[string]string) {
 	const apart = "podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: " +
 		"[{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: till}}}]}"
 	const containers = "      containers:\n"
-	return openShop(t, shopOptions{sickly: true, customers: true, diskMB: 2000, editFiles: func(files map[string]string) {
+	return func(files map[string]string) {
 		replace := func(file, from, to string) {
 			if !strings.Contains(files[file], from) {
 				t.Fatalf("%s no longer has %q", file, from)
@@ -58,7 +63,7 @@ func openSickShop(t *testing.T) *shop {
 		replace(db, containers, "      "+preferNode("{key: prefer/db, operator: Exists}")+"\n"+containers)
 		replace(till, containers, "      "+preferNode("{key: prefer/till, operator: Exists}", apart)+"\n"+containers)
 		replace(till, "path: /healthz, port: 8080}, periodSeconds: 3, timeoutSeconds: 3", "path: /metrics, port: 8080}, periodSeconds: 2, timeoutSeconds: 2")
-	}})
+	}
 }
 
 // in returns the shop for a subtest, so that a failure ends only the subtest.
@@ -98,7 +103,11 @@ func (s *shop) core(through *lab.Node, call func(context.Context, corev1client.C
 
 // editNode writes a Node if change reports a change.
 func (s *shop) editNode(n *lab.Node, change func(*corev1.Node) bool) error {
-	return s.core(n, func(ctx context.Context, core corev1client.CoreV1Interface) error {
+	return s.editNodeThrough(n, n, change)
+}
+
+func (s *shop) editNodeThrough(through, n *lab.Node, change func(*corev1.Node) bool) error {
+	return s.core(through, func(ctx context.Context, core corev1client.CoreV1Interface) error {
 		node, err := core.Nodes().Get(ctx, n.Hostname(), metav1.GetOptions{})
 		if err == nil && change(node) {
 			_, err = core.Nodes().Update(ctx, node, metav1.UpdateOptions{})
@@ -112,14 +121,14 @@ func isUnfit(node *corev1.Node) bool {
 }
 
 // readmit ends the wait of a cured server, as an operator may.
-func (s *shop) readmit(n *lab.Node) error {
-	return s.editNode(n, func(node *corev1.Node) bool {
-		unfit := isUnfit(node)
-		node.Spec.Taints = slices.DeleteFunc(node.Spec.Taints, func(t corev1.Taint) bool {
-			return t.Key == unfitTaint || t.Key == corev1.TaintNodeOutOfService
-		})
-		return unfit
+func (s *shop) readmit(n *lab.Node) error { return s.editNode(n, removeUnfitTaints) }
+
+func removeUnfitTaints(node *corev1.Node) (changed bool) {
+	unfit := isUnfit(node)
+	node.Spec.Taints = slices.DeleteFunc(node.Spec.Taints, func(t corev1.Taint) bool {
+		return t.Key == unfitTaint || t.Key == corev1.TaintNodeOutOfService
 	})
+	return unfit
 }
 
 // holders returns the nodes whose kernels have the virtual IP.

@@ -102,11 +102,7 @@ func (p *patient) suffer(s sickness) (r sickRecord) {
 		watching.Go(func() { statuses[i] = watchStatus(ctx, n, r.began) })
 	}
 	for range loop.NowAndEvery(ctx, 500*time.Millisecond) {
-		r.takings, r.loads = countTakings(r.began, p.sales.since(r.began)), append(r.loads, loadAverage())
-		p.askHub(s, &r)
-		sells := s.incurable || (r.steady() && r.share() >= leastShare)
-		named := r.named > 0 || len(r.mustName) == 0
-		if (sells && named && r.length >= max(s.lasts, shortestSickness)) || r.length >= longestSickness {
+		if p.observe(s, &r) {
 			break
 		}
 	}
@@ -118,6 +114,15 @@ func (p *patient) suffer(s sickness) (r sickRecord) {
 	state, err := p.node.Status(asking)
 	r.ended = err == nil && state.State == lab.StateOff
 	return r
+}
+
+// observe updates the record, and reports whether the sickness has lasted long enough.
+func (p *patient) observe(s sickness, r *sickRecord) bool {
+	r.takings, r.loads = countTakings(r.began, p.sales.since(r.began)), append(r.loads, loadAverage())
+	p.askHub(s, r)
+	sells := s.incurable || (r.steady() && r.share() >= leastShare)
+	named := r.named > 0 || len(r.mustName) == 0
+	return (sells && named && r.length >= max(s.lasts, shortestSickness)) || r.length >= longestSickness
 }
 
 // askHub polls the hub's API, and starts the costly `site show` only to confirm that a person sees the name too.
@@ -135,7 +140,7 @@ func (p *patient) askHub(s sickness, r *sickRecord) {
 	if len(words) == 0 {
 		words = []string{r.node}
 	}
-	if !t.Current() || !mentionsAny(t.Text, words...) {
+	if !t.Current() || !mentionsAny(t.Text, words...) || !regexp.MustCompile(s.says).MatchString(t.Text+" "+t.Remedy) {
 		return
 	}
 	at := time.Since(r.began)
@@ -204,7 +209,7 @@ func (p *patient) judge(s sickness, r sickRecord) {
 		p.t.Errorf("after sales had resumed, only %d of %d succeeded", r.acknowledged, r.later)
 	}
 	if r.named == 0 && len(r.mustName) > 0 {
-		p.t.Errorf("the hub has named none of %q: %s", r.mustName, r.verdict)
+		p.t.Errorf("the hub has named none of %q with %q: %s", r.mustName, s.says, r.verdict)
 	}
 	if r.twoHolders > twoHoldersFor && !s.deaf {
 		p.t.Errorf("two servers have held the virtual IP for %s", r.twoHolders.Round(time.Second))

@@ -23,6 +23,8 @@ type sickness struct {
 	// names replaces the patient's name as what the hub must mention. One of the words suffices, and none is needed if
 	// the list is empty.
 	names func(*patient) []string
+	// says is a pattern for the cause or the remedy that the verdict must give beside that name.
+	says string
 
 	// incurable means that no server can keep the shop open, because the fault is another device's.
 	incurable bool
@@ -61,41 +63,46 @@ func sicknesses() []sickness {
 	nodeOrPod := func(p *patient) []string { return []string{p.node.Hostname(), hogNamespace} }
 	lossy := lab.Quality{Loss: 0.3}
 	return []sickness{
-		{name: "disk-crawl", begin: drive(lab.DriveFault{Flush: time.Second}), returnsAlone: true},
-		{name: "disk-hang", begin: drive(lab.DriveFault{Hang: true}), answers: true},
+		{name: "disk-crawl", says: "disk is slow", begin: drive(lab.DriveFault{Flush: time.Second}), returnsAlone: true},
+		{name: "disk-hang", says: "disk is slow or hangs", begin: drive(lab.DriveFault{Hang: true}), answers: true},
 		{name: "disk-slow", begin: drive(lab.DriveFault{Flush: 200 * time.Millisecond}), names: nothing},
-		{name: "disk-errors", begin: func(p *patient) { p.setDrive(lab.DriveFault{Errors: true}); p.needsPowerCycle = true }},
-		{name: "disk-readonly", begin: func(p *patient) { noError(p.t, p.node.FailDisk()); p.needsPowerCycle = true }},
-		{name: "disk-full", begin: func(p *patient) { p.keep(p.node.FillDisk, p.node.EmptyDisk) }, lasts: 45 * time.Second},
-		{name: "disk-inodes", begin: func(p *patient) { p.keep(p.node.ExhaustInodes, p.node.FreeInodes) }, lasts: 45 * time.Second},
+		{name: "disk-errors", says: "returns errors", begin: func(p *patient) { p.setDrive(lab.DriveFault{Errors: true}); p.needsPowerCycle = true }},
+		{name: "disk-errors-no-replicator", says: "returns errors", begin: func(p *patient) {
+			p.setDrive(lab.DriveFault{Errors: true})
+			p.needsPowerCycle = true
+			noError(p.t, p.node.KillCommand(replicatorCommand))
+		}},
+		{name: "disk-readonly", says: "read-only", begin: func(p *patient) { noError(p.t, p.node.FailDisk()); p.needsPowerCycle = true }},
+		{name: "disk-full", says: "is full", begin: func(p *patient) { p.keep(p.node.FillDisk, p.node.EmptyDisk) }, lasts: 45 * time.Second},
+		{name: "disk-inodes", says: "inodes", begin: func(p *patient) { p.keep(p.node.ExhaustInodes, p.node.FreeInodes) }, lasts: 45 * time.Second},
 
-		{name: "atoll-frozen", begin: freeze(atollCommand)},
-		{name: "atoll-crashloop", begin: (*patient).crashRepeatedly, lasts: 50 * time.Second},
-		{name: "containerd-frozen", begin: freeze(containerdCommand)},
-		{name: "replicator-frozen", begin: freeze(replicatorCommand), names: (*patient).namesWhileFrozen},
+		{name: "atoll-frozen", says: "atoll does not answer", begin: freeze(atollCommand)},
+		{name: "atoll-crashloop", says: "atoll does not answer", begin: (*patient).crashRepeatedly, lasts: 50 * time.Second},
+		{name: "containerd-frozen", says: "container runtime", begin: freeze(containerdCommand)},
+		{name: "replicator-frozen", says: "replicat(or|ed volumes)", begin: freeze(replicatorCommand), names: (*patient).namesWhileFrozen},
 		{name: "replicator-killed", begin: func(p *patient) { noError(p.t, p.node.KillCommand(replicatorCommand)) }, names: nothing},
-		{name: "cpu-throttled", begin: func(p *patient) { p.limitCPU(0.1) }},
+		{name: "cpu-throttled", says: "CPU", begin: func(p *patient) { p.limitCPU(0.1) }},
 
-		{name: "link-loss", begin: shape(lab.Shape{To: lossy, From: lossy})},
-		{name: "link-deaf", begin: shape(lab.Shape{To: lab.Quality{Loss: 1}}), hearsNobody: true, deaf: true},
-		{name: "link-flap", begin: (*patient).flap, lasts: 50 * time.Second, hearsNobody: true},
-		{name: "link-one-peer", begin: (*patient).losePeer, names: func(p *patient) []string {
+		{name: "link-loss", says: "loses packets", begin: shape(lab.Shape{To: lossy, From: lossy})},
+		{name: "link-deaf", says: "cable", begin: shape(lab.Shape{To: lab.Quality{Loss: 1}}), hearsNobody: true, deaf: true},
+		{name: "link-flap", says: "cable", begin: (*patient).flap, lasts: 50 * time.Second, hearsNobody: true},
+		{name: "link-one-peer", says: "cable|switch|firewall", begin: (*patient).losePeer, names: func(p *patient) []string {
 			return []string{p.node.Hostname(), p.peer.Hostname()}
 		}},
-		{name: "ip-taken", begin: func(p *patient) { p.takeAddress(p.node.Address()) }, lasts: 45 * time.Second, hearsNobody: true},
-		{name: "vip-taken", begin: func(p *patient) { p.takeAddress(p.vip) }, incurable: true, names: func(p *patient) []string {
+		{name: "ip-taken", says: "uses its IP address", begin: func(p *patient) { p.takeAddress(p.node.Address()) }, lasts: 45 * time.Second, hearsNobody: true},
+		{name: "vip-taken", says: "uses the virtual IP", begin: func(p *patient) { p.takeAddress(p.vip) }, incurable: true, names: func(p *patient) []string {
 			return []string{p.vip.String()}
 		}},
 
 		{name: "hog-cpu", begin: hog("cpu", 0), names: nothing},
 		{name: "hog-log", begin: hog("log", 40*megabytes), lasts: 45 * time.Second, names: nothing},
-		{name: "hog-emptydir", begin: hog("emptydir", 40*megabytes), lasts: 45 * time.Second, names: nodeOrPod},
-		{name: "hog-disk", begin: hog("disk", 10*megabytes), lasts: 45 * time.Second, names: nodeOrPod},
+		{name: "hog-emptydir", says: "disk", begin: hog("emptydir", 40*megabytes), lasts: 45 * time.Second, names: nodeOrPod},
+		{name: "hog-disk", says: "disk", begin: hog("disk", 10*megabytes), lasts: 45 * time.Second, names: nodeOrPod},
 		{name: "hog-connections", begin: hog("connections", 0), names: nothing},
 
-		{name: "power-off", begin: powerOff},
-		{name: "webhook", prepare: (*patient).addWebhook, begin: powerOff},
-		{name: "webhook-no-room", prepare: func(p *patient) { p.addWebhook(); p.crowdOthers() }, begin: powerOff},
+		{name: "power-off", says: "power", begin: powerOff},
+		{name: "webhook", says: "power", prepare: (*patient).addWebhook, begin: powerOff},
+		{name: "webhook-no-room", says: "power|webhook", prepare: func(p *patient) { p.addWebhook(); p.crowdOthers() }, begin: powerOff},
 	}
 }
 

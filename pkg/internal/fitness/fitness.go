@@ -87,4 +87,6 @@ var (
 	ErrUnsupported = errors.New("the server sends no fitness reports")
 	// ErrHung means that the kernel has accepted a connection for the replicator, which has not answered.
 	ErrHung = errors.New("the replicator does not answer")
+	// ErrGone means that the server's kernel has refused the connection for the replicator.
+	ErrGone = errors.New("the replicator does not run")
 )

@@ -31,7 +31,7 @@ type Config struct {
 	// Ask fetches a server's Report. Errors: ErrUnsupported.
 	Ask func(ctx context.Context, server string) (Answer, error)
 	// AskReplicator asks the process that outlives atoll on a server, and passes on an order unless its ID is empty.
-	// Errors: ErrHung.
+	// Errors: ErrHung, ErrGone.
 	AskReplicator func(ctx context.Context, server string, order Order) (Statement, error)
 	// Stop carries out an order on this server, and reports whether none of its pods runs any more.
 	Stop func(Order) bool
@@ -198,6 +198,10 @@ func (m *Monitor) watchReplicator(ctx context.Context, name string, p *peer) {
 		within, cancel := context.WithTimeout(ctx, replicatorTimeout)
 		statement, err := m.cfg.AskReplicator(within, name, order)
 		cancel()
+		// A server without mounted volumes needs no replicator, so its absence counts only while an order waits.
+		if order.ID != "" && errors.Is(err, ErrGone) {
+			err = ErrHung
+		}
 		m.noteReplicator(p, began, statement, err)
 	}
 }

@@ -65,7 +65,7 @@ func aboutAside(n Node, otherLost, otherUnfit bool) []Action {
 	case otherUnfit && h.Sound:
 		return act(restore, "another server is worse")
 	case h.soundFor >= retry.Exact(soundFirst, soundMost, h.relapses-1) && n.Ready == "True":
-		return act(restore, fmt.Sprintf("sound for %s", round(h.soundFor)))
+		return act(restore, fmt.Sprintf("healthy for %s", round(h.soundFor)))
 	case h.needsOrder(), h.needsRewording():
 		return act(setAside, h.nextMark("").Cause)
 	case h.mark.Order.ID == "":

@@ -47,8 +47,16 @@ func sicknesses() []sickness {
 		{"dead machine", "", 22 * s, lasting(faults{off: true})},
 		{"lossy link", "loses packets", 40 * s, lasting(faults{loss: 0.3})},
 		{"starved CPU", "too slowly", 18 * s, lasting(faults{cpu: time.Second})},
+		{"throttled CPU that leaves half of the answers in time", "too slowly", 22 * s, lasting(faults{cpu: 450 * time.Millisecond})},
 		{"read-only disk that ends atoll", "disk fails", 18 * s, func(ctx context.Context, m *model, x *machine) {
 			m.set(x, faults{diskFails: true})
+			m.shutDown(x)
+			<-ctx.Done()
+			m.set(x, faults{})
+			m.start(x, 5*s)
+		}},
+		{"disk whose errors end atoll and the replicator", "disk fails", 30 * s, func(ctx context.Context, m *model, x *machine) {
+			m.set(x, faults{diskFails: true, replicatorGone: true})
 			m.shutDown(x)
 			<-ctx.Done()
 			m.set(x, faults{})
@@ -137,6 +145,14 @@ func commonTroubles(m *model, length time.Duration) map[string]func() {
 			x := m.database()
 			m.set(x, faults{flush: time.Hour})
 			time.Sleep(8 * s)
+			m.set(x, faults{})
+		},
+		"a restart that leaves the server busy": func() {
+			x := m.database()
+			m.shutDown(x)
+			m.start(x, 5*s)
+			m.set(x, faults{cpu: 400 * ms})
+			time.Sleep(25 * s)
 			m.set(x, faults{})
 		},
 		"a rolling upgrade": func() {

@@ -33,6 +33,7 @@ type faults struct {
 	loss             float64 // at its port, in each direction
 	atollFrozen      bool
 	replicatorFrozen bool
+	replicatorGone   bool
 	off              bool
 }
 
@@ -82,7 +83,7 @@ func newModel(t *testing.T, seed uint64) *model {
 			m.kill(x)
 		}
 	})
-	time.Sleep(90 * s) // until the promises are the short ones
+	time.Sleep(125 * s) // until the promises are the short ones, and the records have forgotten the start
 	return m
 }
 
@@ -184,6 +185,9 @@ func (m *model) askReplicator(ctx context.Context, from, to *machine, order fitn
 	_, ok := m.exchange(ctx, from, to)
 	if !ok {
 		return fitness.Statement{}, ctx.Err()
+	}
+	if m.faultsOf(to).replicatorGone {
+		return fitness.Statement{}, fitness.ErrGone
 	}
 	if m.faultsOf(to).replicatorFrozen {
 		<-ctx.Done()
@@ -368,14 +372,14 @@ func (m *model) schedule() {
 	}
 }
 
-// running lists the machines on which a pod of the database could answer. A machine that is off, or that hangs as a
-// whole, loses its pods.
+// running lists the machines on which a pod of the database could answer. A machine that is off, that hangs as a
+// whole or that has lost its replicator, loses its pods.
 func (m *model) running() (on []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for uid, x := range m.pods {
 		x.freezer.mu.Lock()
-		if x.faults.off || (x.faults.atollFrozen && x.faults.replicatorFrozen) {
+		if x.faults.off || x.faults.replicatorGone || (x.faults.atollFrozen && x.faults.replicatorFrozen) {
 			x.freezer.frozen[uid] = true
 		}
 		if !x.freezer.frozen[uid] {

@@ -30,7 +30,7 @@ import (
 type Evictions struct {
 	// Spared reports whether a pod is needed to trade. It must not block.
 	Spared func(*corev1.Pod) bool
-	// Leaked is told of the eviction of a pod that has clearly caused a shortage of memory, pids, inodes or
+	// Leaked is called on the eviction of a pod that has clearly caused a shortage of memory, pids, inodes or
 	// ephemeral-storage. It must not block.
 	Leaked func(pod *corev1.Pod, resource corev1.ResourceName, used int64)
 

@@ -61,7 +61,7 @@ func Of(node *corev1.Node) (m Mark) {
 	}
 	err := json.Unmarshal([]byte(node.Annotations[Key]), &m)
 	if err != nil || m.Cause == "" {
-		return Mark{Cause: "it has the taint " + Key, Remedy: "wait: the taint is removed once the server has been sound for a while"}
+		return Mark{Cause: "it has the taint " + Key, Remedy: "wait: the taint is removed once the server has been healthy for a while"}
 	}
 	return m
 }

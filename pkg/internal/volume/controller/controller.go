@@ -281,7 +281,8 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 		})
 	}
 	// Handing records over has a loop of its own, because the others wait for the network.
-	repeat(c.wakeNode, func(context.Context) { c.replicator.Apply(c.desired(credentials)) })
+	members := lastKnown(c.cfg.Members)
+	repeat(c.wakeNode, func(context.Context) { c.replicator.Apply(c.desired(credentials, members())) })
 	repeat(c.wakeSite, site.reconcile)
 	repeat(nil, func(ctx context.Context) {
 		if len(c.catalog.Cached().Entries) > 0 {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/atollhq/atoll/pkg/internal/fitness"
@@ -69,6 +70,9 @@ func askGuard(ctx context.Context, own control.Credentials, server, address stri
 		return s, err
 	}
 	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return s, fitness.ErrGone
+	}
 	if err != nil {
 		return s, err
 	}

@@ -23,12 +23,25 @@ func (c *Controller) copyDir(recordID string) string {
 	return filepath.Join(c.cfg.Dir, control.CopiesDir, recordID)
 }
 
+// lastKnown returns members, except that it repeats the last list while the datastore is stopped, as after a disk error.
+// An empty list would cut the replicator off from the other copies, and from the leader's order.
+func lastKnown(members func() []Member) func() []Member {
+	var last []Member
+	return func() []Member {
+		now := members()
+		if len(now) > 0 {
+			last = now
+		}
+		return last
+	}
+}
+
 // desired is what this node's replicator should do.
-func (c *Controller) desired(credentials control.Credentials) control.Desired {
+func (c *Controller) desired(credentials control.Credentials, members []Member) control.Desired {
 	port := strconv.Itoa(api.PeerPort)
 	d := control.Desired{Node: c.cfg.Node, Listen: net.JoinHostPort(c.cfg.Address, port), Peers: map[string]control.Peer{}, TLS: credentials}
 	view, local := c.catalog.Cached(), c.replicator.State().Volumes
-	for _, member := range c.cfg.Members() {
+	for _, member := range members {
 		node, err := c.objects.Nodes.Get(member.Name)
 		if err != nil || member.Name == c.cfg.Node {
 			continue

@@ -28,8 +28,8 @@ type freezer interface {
 	Kill(types.UID) error
 }
 
-// guard speaks for this server while atoll does not: it tells the other servers whether the volumes work, and stops pods
-// on the leader's order. It never logs, because the log is on the disk that may hang.
+// guard answers the other servers while atoll cannot: it reports whether the volumes work, and stops pods on the
+// leader's order. It never logs, because the log is on the disk that may hang.
 type guard struct {
 	disk    *fitness.Check
 	volumes func() fitness.Trouble

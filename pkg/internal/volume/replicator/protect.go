@@ -29,7 +29,7 @@ func protect() error {
 		// The process's allocations start no I/O, and its writes are not throttled for other devices' dirty pages.
 		{"PR_SET_IO_FLUSHER", "CAP_SYS_RESOURCE", prctl(unix.PR_SET_IO_FLUSHER, 1)},
 		{"oom_score_adj", "CAP_SYS_RESOURCE", os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0)},
-		{"mlockall", "CAP_IPC_LOCK", unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT)},
+		{"mlockall", "CAP_IPC_LOCK", lockMemory()},
 	} {
 		if guard.err != nil {
 			refused, needs = append(refused, guard.name), append(needs, guard.capability)
@@ -43,6 +43,35 @@ func protect() error {
 			strings.Join(refused, " and ")),
 		"give atoll %s, in its container's settings or its unit's CapabilityBoundingSet, and reboot; until then, set memory limits on all pods",
 		strings.Join(slices.Compact(needs), " and "))
+}
+
+// lockMemory keeps every page in memory once it is used, and the binary from the start. The code for a failing disk
+// first runs when that disk can no longer supply it, and a failed page fault would kill or hang the process.
+func lockMemory() error {
+	err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT)
+	if err != nil {
+		return err
+	}
+	maps, err := os.ReadFile("/proc/self/maps")
+	if err != nil {
+		return err
+	}
+	for line := range strings.Lines(string(maps)) {
+		var from, to, offset, inode uintptr
+		var permissions, device string
+		_, err := fmt.Sscanf(line, "%x-%x %s %x %s %d", &from, &to, &permissions, &offset, &device, &inode)
+		if err != nil {
+			return err
+		}
+		if inode == 0 {
+			continue
+		}
+		_, _, errno := unix.Syscall(unix.SYS_MLOCK, from, to-from, 0)
+		if errno != 0 {
+			return errno
+		}
+	}
+	return nil
 }
 
 func prctl(option, value uintptr) error {

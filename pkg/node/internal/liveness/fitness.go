@@ -116,6 +116,9 @@ func (f *Fitness) servers() (servers []fitness.Server) {
 			members[m.Name] = member{m.ID, formation.PathOn(formation.BoxOf(m.PeerURLs), fitness.Path)}
 		}
 	}
+	if len(members) == 0 { // a disk error has stopped the datastore, and the peers still need this server's answers
+		members = *f.members.Load()
+	}
 	f.members.Store(&members)
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		s := fitness.Server{Name: name}

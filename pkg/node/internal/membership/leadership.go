@@ -25,10 +25,16 @@ type Leadership struct {
 // NewLeadership follows the leader of store.
 func NewLeadership(store *datastore.Store) *Leadership { return &Leadership{store: store} }
 
+// Majority implements vip.Leadership. The address needs no stored state, so a slow disk must not delay its renewal.
+type Majority struct{ Store *datastore.Store }
+
 // Term implements vip.Leadership.
-func (l *Leadership) Term() (term uint64, leading bool) { return l.store.Leading() }
+func (m Majority) Term() (term uint64, leading bool) { return m.Store.Leading() }
 
 // Confirm implements vip.Leadership.
+func (m Majority) Confirm(ctx context.Context) error { return m.Store.Contact(ctx) }
+
+// Confirm returns nil once a majority has answered, and the local state is current.
 func (l *Leadership) Confirm(ctx context.Context) error { return l.store.Confirm(ctx) }
 
 // Leads reports whether this server believes that it is the leader.

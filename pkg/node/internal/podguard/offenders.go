@@ -80,7 +80,7 @@ func (o offender) after(pod *corev1.Pod, node string, what offence, now time.Tim
 	return next
 }
 
-// Leaked is told of a pod that the kubelet evicts as the clear cause of a shortage.
+// Leaked records a pod that the kubelet evicts as the clear cause of a shortage.
 func (g *Guard) Leaked(pod *corev1.Pod, resource corev1.ResourceName, used int64) {
 	what := offence{spared: g.whySpared(pod), evicted: true}
 	switch resource {
