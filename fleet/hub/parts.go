@@ -220,9 +220,9 @@ func (h *Hub) wireReleases(p *parts) error {
 		Regions: p.parent.Admit,
 	}
 	p.hosts = &hostupdate.Controller{Objects: p.objects, Sites: h.sites, Catalog: cfg.Catalog, Log: h.log}
-	p.why = &why.Service{Sites: h.sites, Objects: p.objects, Catalog: cfg.Catalog, History: p.rollouts.History}
+	p.why = &why.Service{Sites: h.sites, Objects: p.objects, Catalog: cfg.Catalog, Ledger: p.rollouts.Ledger}
 	p.failures = &failures.Service{
-		Sites: h.sites, Store: cfg.Rollouts, Catalog: cfg.Catalog, Images: p.siteImages, History: p.rollouts.History,
+		Sites: h.sites, Store: cfg.Rollouts, Catalog: cfg.Catalog, Images: p.siteImages, Ledger: p.rollouts.Ledger,
 		Regions: p.parent.AskRegions, Gate: p.gate,
 	}
 	return nil

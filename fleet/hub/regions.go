@@ -8,8 +8,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/ha"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/parent"
 	"github.com/atollhq/atoll/fleet/hub/internal/region"
 	"github.com/atollhq/atoll/fleet/hub/internal/registry"
@@ -74,7 +74,7 @@ func (h *Hub) wireRegions(p *parts, releases *release.Config) error {
 	p.region, err = region.New(region.Config{
 		Settings: *settings, HubID: id, Hub: regionapi.Hub{URL: h.URL(), Version: version.Version, Recipient: p.secretKeys.Recipient()},
 		Keys: p.secretKeys, Sites: h.sites, Objects: p.objects, Catalog: releases.Catalog, Rollouts: rollouts, Pull: p.sources.PullParent,
-		History:  func() *history.History { return p.rollouts.History() },
+		Ledger:   func() *assignment.Ledger { return p.rollouts.Ledger() },
 		Findings: func(ctx context.Context) ([]alert.Finding, error) { return p.alerts.Findings(ctx) },
 		SitePage: func(ctx context.Context, name string) (*dashboard.SiteDetail, error) {
 			return p.dashboard.Site(ctx, name)

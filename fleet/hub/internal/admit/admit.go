@@ -20,9 +20,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -63,7 +63,7 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	case a.GetOperation() == admission.Create || !was:
 		return p.inheritPlatformStop(ctx, updated)
 	}
-	by := old.GetAnnotations()[history.AnnotationSteeredBy]
+	by := old.GetAnnotations()[assignment.AnnotationSteeredBy]
 	steered := !reflect.DeepEqual(updated.Object["spec"], old.Object["spec"])
 	byHub := a.GetUserInfo().GetName() == user.APIServerUser
 	if byHub && !changesAny(old, updated, "hold", "undo", "override", "reason") {
@@ -84,12 +84,12 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 		}
 	}
 	annotations := maps.Clone(updated.GetAnnotations())
-	delete(annotations, history.AnnotationSteeredBy)
+	delete(annotations, assignment.AnnotationSteeredBy)
 	if by != "" {
 		if annotations == nil {
 			annotations = map[string]string{}
 		}
-		annotations[history.AnnotationSteeredBy] = by
+		annotations[assignment.AnnotationSteeredBy] = by
 	}
 	updated.SetAnnotations(annotations)
 	stoppedBy := platformStop(old)
@@ -201,8 +201,8 @@ func (p *Plugin) mayDelete(ctx context.Context, a admission.Attributes) error {
 		}
 		release = r.Spec.Release
 	}
-	number, ok := history.ReleaseNumber(release)
-	if !ok || (number < rollouts[0].Number && !history.New(rollouts, "").Needed()[release]) {
+	number, ok := assignment.ReleaseNumber(release)
+	if !ok || (number < rollouts[0].Number && !assignment.New(rollouts, "").Needed()[release]) {
 		return nil
 	}
 	return apierrors.NewForbidden(resource, a.GetName(),

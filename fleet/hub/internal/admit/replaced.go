@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apiserver/pkg/warning"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
@@ -24,8 +24,8 @@ func changesAny(old, updated *unstructured.Unstructured, fields ...string) bool 
 
 // checkEffect warns of steering that no site would follow. Released hubs accept such a patch, so it must not fail.
 func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Unstructured) error {
-	if old.GetAnnotations()[history.AnnotationChange] != updated.GetAnnotations()[history.AnnotationChange] {
-		return fmt.Errorf("the annotation %s is the hub's own record: leave it as it is", history.AnnotationChange)
+	if old.GetAnnotations()[assignment.AnnotationChange] != updated.GetAnnotations()[assignment.AnnotationChange] {
+		return fmt.Errorf("the annotation %s is the hub's own record: leave it as it is", assignment.AnnotationChange)
 	}
 	if !changesAny(old, updated, "hold", "promote", "undo", "override", "retries") {
 		return nil
@@ -34,15 +34,15 @@ func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Uns
 	if err != nil {
 		return err
 	}
-	h := history.New(all, "")
-	switch r := h.Find(old.GetName()); {
-	case r == nil, r.Change == nil && r.Spec.Release == h.Newest(): // about to be completed or adopted
+	ledger := assignment.New(all, "")
+	switch r := ledger.Find(old.GetName()); {
+	case r == nil, r.Change == nil && r.Spec.Release == ledger.Newest(): // about to be completed or adopted
 	case r.EditedSite() != "":
 		return p.warnOfSiteEdit(ctx, r, old, updated)
 	case r.IsEmpty() && !r.IsActive():
 		warnf(ctx, "this has no effect, because %s has no apps: `atoll fleet rollout list` shows the rollout of each change", r.Name)
 	case !r.IsActive():
-		warnf(ctx, "this has no effect on what sites run, because %s is superseded: %s; steer that instead, or push a revert", r.Name, h.TakenOver(r))
+		warnf(ctx, "this has no effect on what sites run, because %s is superseded: %s; steer that instead, or push a revert", r.Name, ledger.TakenOver(r))
 	case r.Queued() && changesAny(old, updated, "promote"):
 		return fmt.Errorf("%s is queued, so no site has tried its first wave: hold the rollout before it to start it now", r.Name)
 	}
@@ -50,7 +50,7 @@ func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Uns
 }
 
 // warnOfSiteEdit says where steering the edit of one site does less than a user may expect.
-func (p *Plugin) warnOfSiteEdit(ctx context.Context, r *history.Rollout, old, updated *unstructured.Unstructured) error {
+func (p *Plugin) warnOfSiteEdit(ctx context.Context, r *assignment.Rollout, old, updated *unstructured.Unstructured) error {
 	open, err := p.Catalog.OpenEdits(ctx)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"k8s.io/apiserver/pkg/warning"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -102,13 +102,13 @@ func (p *Plugin) sitesToRetry(ctx context.Context, rollout string, asked []strin
 	if err != nil {
 		return nil, err
 	}
-	r := history.New(all, "").Find(rollout)
+	r := assignment.New(all, "").Find(rollout)
 	if r == nil {
 		return nil, errors.New("the hub has not started this rollout")
 	}
 	refused, everywhere := map[string]error{}, slices.Contains(asked, api.RetryAll)
 	for _, name := range asked {
-		refused[name] = history.ErrNotAssigned // also for a site that does not exist, which a team must not learn
+		refused[name] = assignment.ErrNotAssigned // also for a site that does not exist, which a team must not learn
 	}
 	var tooOld []string
 	err = p.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
@@ -122,7 +122,7 @@ func (p *Plugin) sitesToRetry(ctx context.Context, rollout string, asked []strin
 			delete(refused, s.Site)
 		case named:
 			refused[s.Site] = err
-		case errors.Is(err, history.ErrTooOldToRetry):
+		case errors.Is(err, assignment.ErrTooOldToRetry):
 			tooOld = append(tooOld, s.Site)
 		}
 	})
@@ -144,7 +144,7 @@ func (p *Plugin) sitesToRetry(ctx context.Context, rollout string, asked []strin
 func (p *Plugin) explainOmissions(ctx context.Context, found int, tooOld []string) error {
 	var old error
 	if len(tooOld) > 0 {
-		old = fmt.Errorf("%s %s %w", prose.Pick(len(tooOld), "site", "each of"), prose.Some(tooOld, 5), history.ErrTooOldToRetry)
+		old = fmt.Errorf("%s %s %w", prose.Pick(len(tooOld), "site", "each of"), prose.Some(tooOld, 5), assignment.ErrTooOldToRetry)
 	}
 	all, _ := p.Sites.AllRemembered()
 	switch {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -103,7 +103,7 @@ func onlySteers(old, updated *unstructured.Unstructured) bool {
 		for _, field := range steeringFields {
 			unstructured.RemoveNestedField(o.Object, "spec", field)
 		}
-		unstructured.RemoveNestedField(o.Object, "metadata", "annotations", history.AnnotationSteeredBy)
+		unstructured.RemoveNestedField(o.Object, "metadata", "annotations", assignment.AnnotationSteeredBy)
 		if len(o.GetAnnotations()) == 0 {
 			o.SetAnnotations(nil)
 		}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 )
@@ -51,14 +51,14 @@ func markPlatformStop(o *unstructured.Unstructured, by string) {
 
 // inheritPlatformStop keeps a team from lifting a halt or the platform's hold by a push that repeats the held content.
 func (p *Plugin) inheritPlatformStop(ctx context.Context, o *unstructured.Unstructured) error {
-	from := o.GetAnnotations()[history.AnnotationRepeats]
+	from := o.GetAnnotations()[assignment.AnnotationRepeats]
 	if from == "" || o.GetLabels()[api.LabelTeam] == "" {
 		return nil
 	}
 	earlier, err := p.Rollouts.Objects.Resource(objects.Rollouts).Get(ctx, from, metav1.GetOptions{})
 	if err == nil {
 		by := platformStop(earlier)
-		if by == "" && earlier.GetAnnotations()[history.AnnotationSteeredBy] == "" { // no user has stopped the content
+		if by == "" && earlier.GetAnnotations()[assignment.AnnotationSteeredBy] == "" { // no user has stopped the content
 			by = byHalt
 		}
 		markPlatformStop(o, by)
@@ -77,7 +77,7 @@ func MayTeamSteer(scope access.Scope, r *api.Rollout, next api.RolloutSpec) erro
 		return errors.New("steering it takes the role operator in its team")
 	case stop != "" && stop != byHalt:
 		return fmt.Errorf("%s of the platform team has stopped it: ask the platform team to resume it, or push a fix", stop)
-	case r.Annotations[history.AnnotationParentStop] != "":
+	case r.Annotations[assignment.AnnotationParentStop] != "":
 		return errors.New("the parent hub has stopped it: ask the platform team")
 	case (stop == byHalt || r.Status.State == api.RolloutHalted) && !next.Hold && next.Undo == "":
 		return errors.New("only the platform team resumes a halted rollout: push a fix, or undo it")
@@ -126,11 +126,11 @@ func (p *Plugin) mayTeamSteer(ctx context.Context, scope access.Scope, old, upda
 
 // mayUndoTo checks a team's undo, which reaches all sites without waves. The target must therefore have passed the
 // platform's waves before, and its versions of the apps must be the team's own.
-func (p *Plugin) mayUndoTo(ctx context.Context, all []*history.Rollout, r *api.Rollout, to string) error {
+func (p *Plugin) mayUndoTo(ctx context.Context, all []*assignment.Rollout, r *api.Rollout, to string) error {
 	team := r.Labels[api.LabelTeam]
 	refusal := fmt.Errorf("a team can return only to an earlier release whose rollout of the same apps is Done, and %.30q is none: "+
 		"see `atoll fleet rollout list`, or push a revert", to)
-	if _, ok := history.ReleaseNumber(to); !ok || to >= r.Spec.Release {
+	if _, ok := assignment.ReleaseNumber(to); !ok || to >= r.Spec.Release {
 		return refusal
 	}
 	release, err := kinds.Get[api.Release](ctx, p.Rollouts.Objects, to)
@@ -140,13 +140,13 @@ func (p *Plugin) mayUndoTo(ctx context.Context, all []*history.Rollout, r *api.R
 	if err != nil {
 		return err
 	}
-	h := history.New(all, "")
+	ledger := assignment.New(all, "")
 	for _, app := range r.OwnApps() {
 		i := slices.IndexFunc(release.Spec.Apps, func(a api.ReleaseApp) bool { return a.Name == app })
 		if i >= 0 && release.Spec.Apps[i].Team != team {
 			return fmt.Errorf("app %s was not the team's in %s: ask the platform team, or push a revert", app, to)
 		}
-		if !h.IsApproved(to, app) && to != r.Status.DefaultUndo() {
+		if !ledger.IsApproved(to, app) && to != r.Status.DefaultUndo() {
 			return refusal
 		}
 	}

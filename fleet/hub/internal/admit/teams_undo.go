@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/internal/window"
@@ -24,12 +24,12 @@ func (p *Plugin) mayUndoNow(ctx context.Context, r *api.Rollout, to string) erro
 		return fmt.Errorf("list the windows: %w", err)
 	}
 	schedules, now, guard := schedule.NewSet(windows), time.Now(), team.GuardApp(r.Labels[api.LabelTeam])
-	closed, ahead, apps := 0, false, history.OwnApps(r)
+	closed, ahead, apps := 0, false, assignment.RemainingApps(r)
 	err = p.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
-		if !history.Eligible(s) {
+		if !assignment.Eligible(s) {
 			return
 		}
-		ahead = ahead || history.Ahead(s)
+		ahead = ahead || assignment.Ahead(s)
 		// All the team's sites count, because the target may have the apps at other sites than today.
 		ofTeam := slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == guard })
 		site := schedules.For(s.Labels, s.TimeZone).AtLevel(s.Capability)

@@ -19,7 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -107,9 +107,9 @@ func (c *Catalog) Recent(n int) []Entry {
 }
 
 // BundlesReader returns a function that reads the content of releases, each only once. An unknown release has none.
-func (c *Catalog) BundlesReader(ctx context.Context) func(release string) (history.Bundles, error) {
-	cache := map[string]history.Bundles{"": nil}
-	return func(name string) (history.Bundles, error) {
+func (c *Catalog) BundlesReader(ctx context.Context) func(release string) (assignment.Bundles, error) {
+	cache := map[string]assignment.Bundles{"": nil}
+	return func(name string) (assignment.Bundles, error) {
 		if bundles, ok := cache[name]; ok {
 			return bundles, nil
 		}
@@ -120,7 +120,7 @@ func (c *Catalog) BundlesReader(ctx context.Context) func(release string) (histo
 		if err != nil {
 			return nil, err
 		}
-		cache[name] = history.BundlesOf(rel)
+		cache[name] = assignment.BundlesOf(rel)
 		return cache[name], nil
 	}
 }

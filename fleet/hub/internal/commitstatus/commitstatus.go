@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hub/controller"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -76,12 +76,12 @@ func (r *Reporter) gather(ctx context.Context, source *api.Source, rollouts []*a
 	f := facts{refused: source.Status.Refused, rollouts: map[string][]*api.Rollout{}}
 	var numbers []int64
 	for _, o := range slices.SortedFunc(slices.Values(rollouts), func(a, b *api.Rollout) int { return cmp.Compare(a.Name, b.Name) }) {
-		if !history.MadeByHub(o) {
+		if !assignment.MadeByHub(o) {
 			continue
 		}
 		f.rollouts[o.Spec.Release] = append(f.rollouts[o.Spec.Release], o)
 		// The rollout with the release's own name is created last, so the others are known by now.
-		if number, ok := history.ReleaseNumber(o.Name); ok && number > last {
+		if number, ok := assignment.ReleaseNumber(o.Name); ok && number > last {
 			numbers = append(numbers, number)
 		}
 	}
@@ -90,7 +90,7 @@ func (r *Reporter) gather(ctx context.Context, source *api.Source, rollouts []*a
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.releases, func(name string, _ release) bool { return f.rollouts[name] == nil })
 	for _, number := range slices.Backward(numbers) {
-		rel, err := r.release(ctx, history.ReleaseName(number))
+		rel, err := r.release(ctx, assignment.ReleaseName(number))
 		if err != nil {
 			return f, err
 		}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -39,7 +39,7 @@ func judge(was api.ReportedCommit, rollouts []*api.Rollout) api.ReportedCommit {
 		worst, name = outcome{api.CommitReplaced, "no longer exists"}, was.Rollout
 	}
 	for _, r := range rollouts {
-		if len(r.Spec.Apps) == 0 && !history.EditsSite(r) {
+		if len(r.Spec.Apps) == 0 && !assignment.EditsSite(r) {
 			continue
 		}
 		if o := outcomeOf(r, was.State == api.CommitDone); weight(o.state) > weight(worst.state) {

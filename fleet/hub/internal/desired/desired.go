@@ -1,6 +1,6 @@
 // Package desired is the only writer of the sites' desired state.
 //
-// Callers decide which releases a site is to run, as a history.Assignment; this package renders those releases for the
+// Callers decide which releases a site is to run, as a assignment.Assignment; this package renders those releases for the
 // site and stores the result. Its lock also serialises assigning with making a release, so that no site is assigned
 // anything between the drafting of a release's rollouts and their creation.
 package desired
@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -85,17 +85,17 @@ func (tx *Tx) Forget(site string) {
 	}
 }
 
-// Reassign renders again for sites that are new or were edited (nil: all). See history.History.Reassign.
-func (tx *Tx) Reassign(ctx context.Context, changed map[string]bool, h *history.History) error {
+// Reassign renders again for sites that are new or were edited (nil: all). See assignment.Ledger.Reassign.
+func (tx *Tx) Reassign(ctx context.Context, changed map[string]bool, ledger *assignment.Ledger) error {
 	if changed == nil {
 		clear(tx.cache)
 	}
 	for name := range changed {
 		tx.Forget(name)
 	}
-	assignments, approved, now := map[string]history.Assignment{}, h.Approved(), time.Now()
+	assignments, approved, now := map[string]assignment.Assignment{}, ledger.Approved(), time.Now()
 	err := tx.sites.VisitSeats(ctx, changed, func(s *sites.Seat) {
-		if a, ok := h.Reassign(s, tx.catalog.Has(s.Pin), approved, now); ok {
+		if a, ok := ledger.Reassign(s, tx.catalog.Has(s.Pin), approved, now); ok {
 			assignments[s.Site] = a
 		}
 	})
@@ -107,7 +107,7 @@ func (tx *Tx) Reassign(ctx context.Context, changed map[string]bool, h *history.
 
 // Assign writes the desired state of sites. A release that cannot be rendered at the moment holds back only the sites
 // that need it; the error is about those, and all others are written.
-func (tx *Tx) Assign(ctx context.Context, assignments map[string]history.Assignment) error {
+func (tx *Tx) Assign(ctx context.Context, assignments map[string]assignment.Assignment) error {
 	if len(assignments) == 0 {
 		return nil
 	}
@@ -199,7 +199,7 @@ func (tx *Tx) render(ctx context.Context, release string, names map[string]bool)
 
 // appsFor assembles a site's desired apps. An app that cannot be rendered at the moment keeps its current entry if that
 // is of the same release. Otherwise complete is false: the site would seem to have a release that it lacks.
-func (tx *Tx) appsFor(ctx context.Context, site string, a history.Assignment, releases []string, rendered map[string]renderedSites) (apps []wire.App, complete bool, err error) {
+func (tx *Tx) appsFor(ctx context.Context, site string, a assignment.Assignment, releases []string, rendered map[string]renderedSites) (apps []wire.App, complete bool, err error) {
 	apps, err = tx.keptApps(ctx, site, a, releases)
 	if errors.Is(err, sites.ErrNotFound) { // deleted or reset since the decision
 		return nil, false, nil

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -13,17 +13,17 @@ import (
 
 // Amendment gives an unfinished rollout the strategy that a later commit has for its apps.
 type Amendment struct {
-	Rollout *history.Rollout
+	Rollout *assignment.Rollout
 	// Spec has only the fields of the strategy.
 	Spec api.RolloutSpec
 	// Members is set if the waves differ. The rollout then begins again, without its approvals.
-	Members *history.Membership
+	Members *assignment.Membership
 }
 
 // findAmendments must run after findChanged. An app whose strategy now differs from that of the other apps in its
 // rollout counts as changed, because it needs a rollout of its own.
 func (b *builder) findAmendments() (all []Amendment, err error) {
-	for _, r := range b.History.Active {
+	for _, r := range b.Ledger.Active {
 		var staying []*repo.App
 		var edited []string
 		for _, app := range b.Fleet.Apps {
@@ -56,7 +56,7 @@ func (b *builder) findAmendments() (all []Amendment, err error) {
 }
 
 // redraw puts a rollout's sites into other waves. Those that have the change come first, so that no more are exposed.
-func (b *builder) redraw(r *history.Rollout, strategy repo.Strategy) (*history.Membership, error) {
+func (b *builder) redraw(r *assignment.Rollout, strategy repo.Strategy) (*assignment.Membership, error) {
 	err := b.loadMembers(r)
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (b *builder) redraw(r *history.Rollout, strategy repo.Strategy) (*history.M
 	err = b.State.EachSite(func(s *sites.Seat) {
 		if _, member := r.Wave[s.Site]; member {
 			site := b.candidate(s)
-			site.Has = r.AssignedIn(history.AssignmentOf(s))
+			site.Has = r.AssignedIn(assignment.AssignmentOf(s))
 			d.candidates = append(d.candidates, site)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -34,7 +34,7 @@ func (b *builder) findChanged() error {
 			b.changed[app.Name] = true
 		}
 	}
-	if b.History.Newest() == "" {
+	if b.Ledger.Newest() == "" {
 		return nil
 	}
 	err = b.compareSites()
@@ -60,7 +60,7 @@ func (b *builder) change(apps ...string) {
 
 // readDefinitions renders the previous release if an older hub made that release without definitions.
 func (b *builder) readDefinitions() (err error) {
-	previous := b.History.Newest()
+	previous := b.Ledger.Newest()
 	b.before, err = b.State.Definitions(previous)
 	if err != nil || b.before != nil {
 		return err
@@ -89,9 +89,9 @@ func (b *builder) previousFleet() *repo.Fleet {
 	if b.previous != nil {
 		return b.previous
 	}
-	fleet, err := b.State.Fleet(b.History.Newest())
+	fleet, err := b.State.Fleet(b.Ledger.Newest())
 	if err != nil {
-		b.warnings = append(b.warnings, fmt.Errorf("the files of %s are not known: %w", b.History.Newest(), err))
+		b.warnings = append(b.warnings, fmt.Errorf("the files of %s are not known: %w", b.Ledger.Newest(), err))
 		fleet = &repo.Fleet{}
 	}
 	b.previous = fleet
@@ -113,7 +113,7 @@ func (b *builder) redefines(app *repo.App) bool {
 		return conflict(before.Unused, after.Unused) || (len(before.Bundles)+len(before.Unused) == 0 && len(after.Unused) > 0)
 	}
 	release, _ := api.SplitRolloutName(b.Parent[app.Name])
-	return release > b.History.Newest()
+	return release > b.Ledger.Newest()
 }
 
 // compareSites renders the previous release for the sites at which an app may differ although its definition does not.
@@ -128,7 +128,7 @@ func (b *builder) compareSites() error {
 	newBundle := func(a render.AppAt) bool { return !known[a.Digest] && !b.changed[a.App] }
 	err := b.State.EachSite(func(s *sites.Seat) {
 		stranded = stranded || b.isStranded(s)
-		if (files[s.Site] && !history.AssignmentOf(s).Empty()) || (!files[s.Site] && slices.ContainsFunc(b.Rendered.Sites[s.Site], newBundle)) {
+		if (files[s.Site] && !assignment.AssignmentOf(s).Empty()) || (!files[s.Site] && slices.ContainsFunc(b.Rendered.Sites[s.Site], newBundle)) {
 			suspects[s.Site] = true
 		}
 	})
@@ -162,9 +162,9 @@ func (b *builder) editedFiles() map[string]bool {
 }
 
 func (b *builder) compareRendered(suspects, files map[string]bool) {
-	previous, err := b.State.Render(b.History.Newest(), suspects)
+	previous, err := b.State.Render(b.Ledger.Newest(), suspects)
 	if err != nil { // when in doubt, apps go through their waves
-		b.warnings = append(b.warnings, fmt.Errorf("sites cannot be compared with %s: %w", b.History.Newest(), err))
+		b.warnings = append(b.warnings, fmt.Errorf("sites cannot be compared with %s: %w", b.Ledger.Newest(), err))
 		previous = &render.Result{}
 	}
 	for site := range suspects {
@@ -222,15 +222,15 @@ func (b *builder) inputsOf(app *repo.App, site *repo.Site) string {
 
 // isStranded reports whether a site is ahead of a restored hub, and no rollout is going to assign the site anything.
 func (b *builder) isStranded(s *sites.Seat) bool {
-	return history.Ahead(s) && history.Eligible(s) && !slices.ContainsFunc(b.History.Active, func(r *history.Rollout) bool {
-		return !r.IsEmpty() && !r.Policy.Hold && !r.AssignedIn(history.AssignmentOf(s))
+	return assignment.Ahead(s) && assignment.Eligible(s) && !slices.ContainsFunc(b.Ledger.Active, func(r *assignment.Rollout) bool {
+		return !r.IsEmpty() && !r.Policy.Hold && !r.AssignedIn(assignment.AssignmentOf(s))
 	})
 }
 
 // changeSettledApps lets even an empty commit take stranded sites back to what the hub has, in waves.
 func (b *builder) changeSettledApps() {
 	for _, app := range b.Fleet.Apps {
-		if owner := b.History.Owner(app.Name); app.TeamName() == b.Pusher && (owner == nil || owner.Approves()) {
+		if current := b.Ledger.CurrentRollout(app.Name); app.TeamName() == b.Pusher && (current == nil || current.Approves()) {
 			b.changed[app.Name] = true
 		}
 	}

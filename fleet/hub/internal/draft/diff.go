@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/rollout"
@@ -36,11 +36,11 @@ func (b *builder) diffSites(plan *Plan) error {
 	if len(b.changed) == 0 {
 		return nil
 	}
-	apps, unfinished := slices.Sorted(maps.Keys(b.changed)), map[string]*history.Rollout{}
+	apps, unfinished := slices.Sorted(maps.Keys(b.changed)), map[string]*assignment.Rollout{}
 	for _, app := range apps {
-		if owner := b.History.Owner(app); owner != nil && !owner.Approves() {
-			unfinished[app] = owner
-			err := b.loadMembers(owner)
+		if current := b.Ledger.CurrentRollout(app); current != nil && !current.Approves() {
+			unfinished[app] = current
+			err := b.loadMembers(current)
 			if err != nil {
 				return err
 			}
@@ -50,7 +50,7 @@ func (b *builder) diffSites(plan *Plan) error {
 	b.timings = b.newTimings()
 	return b.State.EachSite(func(s *sites.Seat) {
 		rendered, ok := b.Rendered.Sites[s.Site]
-		if !ok || !history.Eligible(s) {
+		if !ok || !assignment.Eligible(s) {
 			return
 		}
 		site := siteDiff{Candidate: b.candidate(s)}
@@ -60,34 +60,34 @@ func (b *builder) diffSites(plan *Plan) error {
 			b.diffs = append(b.diffs, site)
 		}
 		switch {
-		case history.Ahead(s) && site.Away:
+		case assignment.Ahead(s) && site.Away:
 			plan.MaybeAhead++
-		case history.Ahead(s):
+		case assignment.Ahead(s):
 			plan.Ahead++
 		}
 	})
 }
 
-func (b *builder) diffApps(s *sites.Seat, rendered []render.AppAt, apps []string, unfinished map[string]*history.Rollout) (diffs []appDiff) {
+func (b *builder) diffApps(s *sites.Seat, rendered []render.AppAt, apps []string, unfinished map[string]*assignment.Rollout) (diffs []appDiff) {
 	changed, failed := changedApps(s, rendered, b.changed), failedApps(s, rendered)
 	// The site judges these apps anew, so it belongs to their waves and its result counts.
-	retried := b.History.Retried(s, func(app string) bool { return slices.Contains(changed, app) })
+	reapplied := b.Ledger.Reapplied(s, func(app string) bool { return slices.Contains(changed, app) })
 	for _, app := range apps {
-		d := appDiff{name: app, failed: slices.Contains(failed, app) && !slices.Contains(retried, app)}
-		d.changes = slices.Contains(changed, app) || slices.Contains(retried, app) || b.History.Unreleased(s, app)
+		d := appDiff{name: app, failed: slices.Contains(failed, app) && !slices.Contains(reapplied, app)}
+		d.changes = slices.Contains(changed, app) || slices.Contains(reapplied, app) || b.Ledger.Unreleased(s, app)
 		has := s.Unfit[app] == "" && slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == app })
 		if slices.Contains(changed, app) {
 			b.changedAt[app] = append(b.changedAt[app], s.Site)
 		} else if has {
 			b.kept[app] = true
 		}
-		if owner := unfinished[app]; owner != nil {
-			_, d.awaited = owner.Wave[s.Site]
-			d.trying = d.awaited && has && b.History.Unapproved(s.ReleaseOf(app), app)
+		if current := unfinished[app]; current != nil {
+			_, d.awaited = current.Wave[s.Site]
+			d.trying = d.awaited && has && b.Ledger.Unapproved(s.ReleaseOf(app), app)
 			// A site that has only staged the content is not exposed to it.
-			d.exposed = (d.trying || !owner.GivenAt(s).IsZero()) && !owner.KeptBack(s)
+			d.exposed = (d.trying || !current.GivenAt(s).IsZero()) && !current.KeptBack(s)
 			d.untried = d.changes && b.untried(s, rendered, app)
-			if soFar, seen := b.reverts[app]; d.awaited && !owner.AppAssignedIn(history.AssignmentOf(s), app) {
+			if soFar, seen := b.reverts[app]; d.awaited && !current.AppAssignedIn(assignment.AssignmentOf(s), app) {
 				b.reverts[app] = (soFar || !seen) && !d.changes
 			}
 		}
@@ -121,7 +121,7 @@ func (b *builder) untried(s *sites.Seat, rendered []render.AppAt, app string) bo
 // changedApps lists those of some apps that are added, changed or removed at a site. For a site that is ahead of the
 // hub, that is all of them.
 func changedApps(s *sites.Seat, rendered []render.AppAt, among map[string]bool) []string {
-	hasValues, ahead := s.ValuesMatcher(), history.Ahead(s)
+	hasValues, ahead := s.ValuesMatcher(), assignment.Ahead(s)
 	differs := func(a render.AppAt, had wire.Digest) bool {
 		keeps := a.Unfit != "" || a.Digest == "" // the site keeps what it has
 		return among[a.App] && !keeps && (ahead || had != a.Digest || !hasValues(a.App, a.Variables))
@@ -158,7 +158,7 @@ func changedApps(s *sites.Seat, rendered []render.AppAt, among map[string]bool) 
 func failedApps(s *sites.Seat, rendered []render.AppAt) []string {
 	var out []string
 	for _, st := range s.States {
-		switch history.AppVerdict(st, true) {
+		switch assignment.AppVerdict(st, true) {
 		case rollout.RolledBack, rollout.Failed, rollout.Failing:
 			if s.Unfit[st.App] == "" && slices.ContainsFunc(rendered, func(a render.AppAt) bool {
 				return a.App == st.App && a.Digest == st.Wanted && s.ValuesMatcher()(a.App, a.Variables)

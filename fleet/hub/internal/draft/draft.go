@@ -12,7 +12,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
@@ -26,9 +26,9 @@ type State interface {
 	// EachSite calls do for every site, in name order. do may modify the site.
 	EachSite(do func(*sites.Seat)) error
 	// LoadMembers calls r.SetMembers.
-	LoadMembers(r *history.Rollout) error
+	LoadMembers(r *assignment.Rollout) error
 	// Bundles returns the content of a release, or nil if there is no such release.
-	Bundles(release string) (history.Bundles, error)
+	Bundles(release string) (assignment.Bundles, error)
 	// Fleet returns the repository at a release. Errors: sites.ErrNotFound.
 	Fleet(release string) (*repo.Fleet, error)
 	// Definitions returns those that were stored for a release, or nil.
@@ -45,7 +45,7 @@ type Input struct {
 	Fleet    *repo.Fleet
 	Rendered *render.Result
 	Cohorts  cohort.Set
-	History  *history.History // of the earlier releases
+	Ledger   *assignment.Ledger // of the earlier releases
 	State    State
 	Windows  *schedule.Set // as they are with this release
 	Now      time.Time
@@ -69,7 +69,7 @@ type Plan struct {
 	Definitions *Definitions
 	// Site is set if the release only edits this one site, which gets the edit at once.
 	Site string
-	// Ahead and MaybeAhead count the connected and the offline sites that are history.Ahead.
+	// Ahead and MaybeAhead count the connected and the offline sites that are assignment.Ahead.
 	Ahead, MaybeAhead int
 	// Warnings name earlier releases that could not be read. They are not errors, because the commit that repairs the
 	// cause must get in.
@@ -88,10 +88,10 @@ type Draft struct {
 	kin
 
 	main          bool
-	teamSteers    bool         // unless Repeats decides that
-	sharesContent bool         // with Behind
-	stop          history.Stop // of Repeats
-	change        *history.Change
+	teamSteers    bool            // unless Repeats decides that
+	sharesContent bool            // with Behind
+	stop          assignment.Stop // of Repeats
+	change        *assignment.Change
 	assessed      []string // of the edit of one site
 	members       []string
 	wave          map[string]int
@@ -102,7 +102,7 @@ type Draft struct {
 // builder is one call of Build.
 type builder struct {
 	Input
-	bundles       history.Bundles // of the new release
+	bundles       assignment.Bundles // of the new release
 	before, after *Definitions
 	previous      *repo.Fleet               // see previousFleet
 	renderings    map[string]*render.Result // see repeatsValues
@@ -124,7 +124,7 @@ type builder struct {
 // Build drafts the rollouts of a release.
 func Build(in Input) (*Plan, error) {
 	b := &builder{
-		Input: in, bundles: history.Bundles{}, after: define(in.Fleet, in.Rendered, in.Cohorts), renderings: map[string]*render.Result{},
+		Input: in, bundles: assignment.Bundles{}, after: define(in.Fleet, in.Rendered, in.Cohorts), renderings: map[string]*render.Result{},
 		changed: map[string]bool{}, edited: map[string][]string{},
 	}
 	for _, v := range in.Rendered.Variants {
@@ -157,7 +157,7 @@ func Build(in Input) (*Plan, error) {
 	return plan, nil
 }
 
-func (b *builder) loadMembers(r *history.Rollout) error {
+func (b *builder) loadMembers(r *assignment.Rollout) error {
 	if r.Wave != nil {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -76,13 +76,13 @@ func TestMovedObjects(t *testing.T) {
 	const deployment = "Deployment/shop/printer"
 	for _, row := range []struct {
 		name, change, held string
-		last               history.Bundles
+		last               assignment.Bundles
 		want               string
 	}{
-		{"another name", "new", "", history.Bundles{"printer": {"1"}}, "write `name: printer` here"},
-		{"merged", "changed", "", history.Bundles{"printer": {"1"}}, "bring what moves into till under new names first, and remove printer when that works"},
-		{"a namespace that stays", "changed", "guards.allowDelete does not name Namespace", history.Bundles{"printer": {"1"}}, ""},
-		{"a pinned site still has what went long ago", "changed", "", history.Bundles{"till": {"1"}}, ""},
+		{"another name", "new", "", assignment.Bundles{"printer": {"1"}}, "write `name: printer` here"},
+		{"merged", "changed", "", assignment.Bundles{"printer": {"1"}}, "bring what moves into till under new names first, and remove printer when that works"},
+		{"a namespace that stays", "changed", "guards.allowDelete does not name Namespace", assignment.Bundles{"printer": {"1"}}, ""},
+		{"a pinned site still has what went long ago", "changed", "", assignment.Bundles{"till": {"1"}}, ""},
 	} {
 		err := CheckMoves(fleet, render.Plan{Apps: []render.AppPlan{
 			{Name: "printer", Change: "removed", Deleted: []render.Removal{{Object: deployment, Sites: 1, Held: row.held}}},

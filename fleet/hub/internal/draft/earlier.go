@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -19,7 +19,7 @@ type note struct {
 
 // noteEarlier describes the rollouts that are unfinished or stopped.
 func (b *builder) noteEarlier(plan *Plan) {
-	for _, r := range slices.Backward(b.History.Active) {
+	for _, r := range slices.Backward(b.Ledger.Active) {
 		if r.Approves() || r.IsEmpty() || (r.Policy.Immediate && !r.Policy.Stopped()) {
 			continue
 		}
@@ -50,11 +50,11 @@ func (b *builder) noteEarlier(plan *Plan) {
 	}
 }
 
-func (b *builder) describeStaying(plan *Plan, r *history.Rollout, apps []string) string {
+func (b *builder) describeStaying(plan *Plan, r *assignment.Rollout, apps []string) string {
 	list := prose.Some(apps, maxNamedApps)
-	stop := history.Stop("")
+	stop := assignment.Stop("")
 	for _, app := range apps {
-		stop = cmp.Or(stop, b.History.StopOf(r, app))
+		stop = cmp.Or(stop, b.Ledger.StopOf(r, app))
 	}
 	i := slices.IndexFunc(plan.Amendments, func(a Amendment) bool { return a.Rollout == r })
 	goesOn := list + prose.Pick(len(apps), " goes", " go") + " on in " + r.Name
@@ -75,13 +75,13 @@ func (b *builder) describeStaying(plan *Plan, r *history.Rollout, apps []string)
 }
 
 // describeReplaced warns if pushes keep an app from ever reaching its last wave.
-func (b *builder) describeReplaced(r *history.Rollout, apps []string) string {
+func (b *builder) describeReplaced(r *assignment.Rollout, apps []string) string {
 	text := fmt.Sprintf("this release takes %s over from %s, which has not finished", prose.Some(apps, maxNamedApps), r.Name)
 	app, attempts, began := apps[0], 0, time.Time{}
-	approved := b.History.ApprovedOf(app)
-	for _, earlier := range b.History.Rollouts {
+	approved := b.Ledger.ApprovedOf(app)
+	for _, earlier := range b.Ledger.Rollouts {
 		if earlier.Spec.Release > approved && earlier.Change != nil && earlier.Brought(app) && len(earlier.Status.Waves) > 0 {
-			attempts, began = attempts+1, history.Earlier(began, earlier.Status.Waves[0].Started)
+			attempts, began = attempts+1, assignment.Earlier(began, earlier.Status.Waves[0].Started)
 		}
 	}
 	if attempts < 2 || r.Queued() || began.IsZero() {
@@ -93,8 +93,8 @@ func (b *builder) describeReplaced(r *history.Rollout, apps []string) string {
 
 // describeCarried warns if a new attempt contains the stopped change of r. App files and site files often have different
 // authors, and the hub cannot tell whether one is the fix of the other. What cannot be read only costs the warning.
-func (b *builder) describeCarried(plan *Plan, r *history.Rollout, app string) string {
-	stop := b.History.StopOf(r, app)
+func (b *builder) describeCarried(plan *Plan, r *assignment.Rollout, app string) string {
+	stop := b.Ledger.StopOf(r, app)
 	if stop == "" || slices.ContainsFunc(plan.Drafts, func(d *Draft) bool { return d.Repeats != nil && slices.Contains(d.Apps, app) }) {
 		return ""
 	}

@@ -5,17 +5,17 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
 // kin is what the apps of one rollout have in common, besides their strategy.
 type kin struct {
-	Repeats *history.Rollout // has stopped the same content
-	Behind  *history.Rollout // must finish first
-	owner   string           // the team whose apps these are
-	parent  string           // at a region, the parent's rollout
-	scope   string           // see schedule.Set.Scope; the waves of an exempt app must not wait for a frozen one
+	Repeats *assignment.Rollout // has stopped the same content
+	Behind  *assignment.Rollout // must finish first
+	owner   string              // the team whose apps these are
+	parent  string              // at a region, the parent's rollout
+	scope   string              // see schedule.Set.Scope; the waves of an exempt app must not wait for a frozen one
 }
 
 // group drafts a rollout for each set of changed apps that can move together. Removing an app is a change like any other.
@@ -28,9 +28,9 @@ func (b *builder) group() (drafts []*Draft, err error) {
 			return nil, err
 		}
 		shares := false
-		if owner := b.History.Owner(name); app.Strategy.Queue && k.Repeats == nil && b.waitsFor(owner, name) {
-			k.Behind = owner
-			shares, err = b.repeats(owner, name)
+		if current := b.Ledger.CurrentRollout(name); app.Strategy.Queue && k.Repeats == nil && b.waitsFor(current, name) {
+			k.Behind = current
+			shares, err = b.repeats(current, name)
 		}
 		if err != nil {
 			return nil, err
@@ -65,9 +65,9 @@ func (b *builder) changedApps() []*repo.App {
 
 // waitsFor reports whether a change with overlap: queue has to wait. A revert does not: the owner would first bring all
 // sites what the author has just taken back.
-func (b *builder) waitsFor(owner *history.Rollout, app string) bool {
+func (b *builder) waitsFor(current *assignment.Rollout, app string) bool {
 	// An owner that is done in a region may be in progress at the parent, whose undo must still find it.
-	return owner != nil && (owner.InProgress() || (b.Parent[app] != "" && owner.Approves())) && !b.reverts[app]
+	return current != nil && (current.InProgress() || (b.Parent[app] != "" && current.Approves())) && !b.reverts[app]
 }
 
 // withMain moves to the end the draft that gets the release's name: that of the platform's apps with the fleet's
@@ -76,7 +76,7 @@ func (b *builder) withMain(drafts []*Draft) []*Draft {
 	var main *Draft
 	for _, d := range drafts {
 		fits := d.owner == "" && d.Repeats == nil && d.Strategy.Same(b.Fleet.Strategy)
-		if d.parent != "" && d.parent != b.Seed && b.History.Newest() != "" {
+		if d.parent != "" && d.parent != b.Seed && b.Ledger.Newest() != "" {
 			continue // at the parent, the release's name stands for another change
 		}
 		if fits && (main == nil || d.parent > main.parent || (d.parent == main.parent && main.Behind != nil && d.Behind == nil)) {
@@ -115,13 +115,13 @@ func (b *builder) addCandidates(d *Draft) {
 // complete records what a draft takes over, and draws its waves.
 func (b *builder) complete(d *Draft) error {
 	remains := func(app string) bool { return appOf(b.Fleet, app) != nil }
-	d.change = b.History.TakeOver(history.Change{
+	d.change = b.Ledger.TakeOver(assignment.Change{
 		Team:    d.owner,
-		Follows: b.History.Newest(), Queued: d.Behind != nil, SharesContent: d.sharesContent, Parent: d.parent,
+		Follows: b.Ledger.Newest(), Queued: d.Behind != nil, SharesContent: d.sharesContent, Parent: d.parent,
 		Removes: len(d.Apps) > 0 && !slices.ContainsFunc(d.Apps, remains),
 	}, d.Apps)
 	if d.Repeats != nil {
-		d.stop = b.History.StopOf(d.Repeats, d.Apps[0])
+		d.stop = b.Ledger.StopOf(d.Repeats, d.Apps[0])
 	}
 	if len(d.Apps) == 0 && b.onlySite != "" {
 		d.change.Site, d.assessed = b.onlySite, slices.Sorted(slices.Values(b.edited[b.onlySite]))

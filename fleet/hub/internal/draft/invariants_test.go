@@ -12,7 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -22,7 +22,7 @@ import (
 //
 //  1. The two fleets agree about pos at every step: states, times, failures and the content at each site.
 //  2. A rollout's name and release never change, and its apps only shrink.
-//  3. An app has one owner, and a rollout changes only its own apps.
+//  3. An app has one current rollout, and a rollout changes only its own apps.
 //  4. Content passes an approval only by its own promotion, and stopped content reaches no further site.
 //  5. Only a resume forgives failures, and failed attempts reuse their canaries.
 //  6. With overlap: queue, a healthy change or its successor reaches all sites within two rollouts' time.
@@ -57,7 +57,7 @@ type chain struct {
 	*world
 	noise   *rand.Rand // nil in a quiet fleet
 	changes []string   // the rollouts of pos, oldest first
-	known   map[string]*history.Rollout
+	known   map[string]*assignment.Rollout
 }
 
 func newChain(t *testing.T, seed uint64, seen map[string]int, busy bool) *chain {
@@ -69,7 +69,7 @@ func newChain(t *testing.T, seed uint64, seen map[string]int, busy bool) *chain 
 		w.addShop()
 	}
 	w.converge()
-	c := &chain{world: w, known: map[string]*history.Rollout{}}
+	c := &chain{world: w, known: map[string]*assignment.Rollout{}}
 	if busy {
 		c.noise = rand.New(rand.NewPCG(seed, 7))
 	}
@@ -87,7 +87,7 @@ func tellTwice(t *testing.T, seed uint64, seen map[string]int) {
 			c.settle()
 			c.disturb()
 			if c.noise != nil && seed%100 == 99 && step == 12 {
-				for range history.KeepReleases + 5 {
+				for range assignment.KeepReleases + 5 {
 					c.push("nothing")
 				}
 				c.settle()
@@ -118,26 +118,26 @@ func (c *chain) act(event, pick int) {
 	case event == 5 && pick%3 == 0:
 		c.addShop()
 	case len(c.changes) > 0:
-		c.steerRollout(c.ownerOf("pos"), pick)
+		c.steerRollout(c.currentRollout("pos"), pick)
 	}
 }
 
 func (c *chain) pushPOS(what string) {
 	c.newAttempt(what)
-	c.changes = append(c.changes, c.history().Newest()+"-pos")
+	c.changes = append(c.changes, c.ledger().Newest()+"-pos")
 }
 
-func (c *chain) ownerOf(app string) *history.Rollout {
-	for _, r := range slices.Backward(c.history().Active) { // a queued rollout is newer than the owner
+func (c *chain) currentRollout(app string) *assignment.Rollout {
+	for _, r := range slices.Backward(c.ledger().Active) { // a queued rollout is newer than the current one
 		if r.Covers(app) {
 			return r
 		}
 	}
-	c.fail("%s has no owner", app)
+	c.fail("%s has no current rollout", app)
 	return nil
 }
 
-func (c *chain) steerRollout(r *history.Rollout, pick int) {
+func (c *chain) steerRollout(r *assignment.Rollout, pick int) {
 	switch choice := pick % 8; {
 	case r.Policy.Stopped() && choice < 3:
 		c.resume(r)
@@ -171,7 +171,7 @@ func (c *chain) disturb() {
 		c.head.versions[app]++
 		c.push(app)
 	default:
-		c.steerRollout(c.ownerOf(app), c.noise.IntN(1000))
+		c.steerRollout(c.currentRollout(app), c.noise.IntN(1000))
 	}
 	c.settle()
 }
@@ -205,8 +205,8 @@ func (c *chain) answerWhileQueued() {
 }
 
 func (c *chain) checkRollouts() {
-	owners := map[string]string{}
-	for _, r := range c.history().Active {
+	current := map[string]string{}
+	for _, r := range c.ledger().Active {
 		was := c.known[r.Name]
 		c.known[r.Name] = new(*r)
 		for app := range c.head.versions {
@@ -214,10 +214,10 @@ func (c *chain) checkRollouts() {
 				c.fail("%s has gained %s", r.Name, app)
 			}
 			if r.Covers(app) && !r.Queued() {
-				if owners[app] != "" {
-					c.fail("%s and %s both own %s", owners[app], r.Name, app)
+				if current[app] != "" {
+					c.fail("%s and %s both have %s", current[app], r.Name, app)
 				}
-				owners[app] = r.Name
+				current[app] = r.Name
 			}
 		}
 		if was != nil && r.Status.Forgiven > was.Status.Forgiven && !c.resumed[r.Name] {
@@ -230,7 +230,7 @@ func (c *chain) checkRollouts() {
 func (c *chain) story() string {
 	var text strings.Builder
 	if len(c.changes) > 0 {
-		for _, name := range []string{c.ownerOf("pos").Name, c.changes[len(c.changes)-1]} {
+		for _, name := range []string{c.currentRollout("pos").Name, c.changes[len(c.changes)-1]} {
 			st := c.object(name).Status
 			fmt.Fprintf(&text, "change %d: %s since %v in wave %d, %d failures, %d forgiven\n",
 				slices.Index(c.changes, name), st.State, st.Since, st.Wave, st.Failures, st.Forgiven)
@@ -264,7 +264,7 @@ func keepPushing(t *testing.T, seed uint64, seen map[string]int) {
 		c.disturb()
 		c.pass(time.Minute)
 		c.settle()
-		if r := c.ownerOf("pos"); r.Status.State == rollout.AwaitingApproval {
+		if r := c.currentRollout("pos"); r.Status.State == rollout.AwaitingApproval {
 			c.promote(r)
 		}
 		for _, s := range c.shops {
@@ -293,7 +293,7 @@ func keepFailing(t *testing.T, seed uint64, seen map[string]int) {
 			}
 		}
 		if c.rnd.IntN(3) == 0 {
-			c.steerRollout(c.ownerOf("pos"), 3)
+			c.steerRollout(c.currentRollout("pos"), 3)
 			c.disturb()
 		}
 	}

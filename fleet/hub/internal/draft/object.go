@@ -7,7 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
@@ -16,18 +16,18 @@ func (d *Draft) Object(release string) *api.Rollout {
 	out := &api.Rollout{
 		TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Rollout"},
 		ObjectMeta: metav1.ObjectMeta{
-			Name: d.name(release), Labels: map[string]string{history.LabelRelease: release},
-			Annotations: map[string]string{history.AnnotationChange: d.change.Encode()},
+			Name: d.name(release), Labels: map[string]string{assignment.LabelRelease: release},
+			Annotations: map[string]string{assignment.AnnotationChange: d.change.Encode()},
 		},
 		Spec: SpecOf(d.Strategy),
 	}
 	out.Spec.Release, out.Spec.Apps = release, d.Apps
 	if len(d.Apps) == 0 {
-		out.Labels = map[string]string{history.LabelEmptyRelease: release}
+		out.Labels = map[string]string{assignment.LabelEmptyRelease: release}
 	}
 	if d.Repeats != nil {
-		out.Annotations[history.AnnotationRepeats], out.Spec.Reason = d.Repeats.Name, whyStopped(d.Repeats, d.stop)
-		if d.stop == history.Undone {
+		out.Annotations[assignment.AnnotationRepeats], out.Spec.Reason = d.Repeats.Name, whyStopped(d.Repeats, d.stop)
+		if d.stop == assignment.Undone {
 			out.Spec.Undo, _ = d.change.Targets()
 		}
 		out.Spec.Hold = out.Spec.Undo == ""
@@ -58,8 +58,8 @@ func SpecOf(s repo.Strategy) api.RolloutSpec {
 }
 
 // Membership returns the row that lists the draft's sites.
-func (d *Draft) Membership() history.Membership {
-	m := history.Membership{
+func (d *Draft) Membership() assignment.Membership {
+	m := assignment.Membership{
 		Members: d.members, Waves: make([]int, len(d.Strategy.AllWaves())), Changed: slices.Concat(d.Apps, d.assessed),
 		Failed: d.knownFailures,
 	}
@@ -88,6 +88,6 @@ func wavesOf(s repo.Strategy) (waves []api.Wave) {
 	return waves
 }
 
-func sameWaves(s repo.Strategy, r *history.Rollout) bool {
+func sameWaves(s repo.Strategy, r *assignment.Rollout) bool {
 	return apiequality.Semantic.DeepEqual(wavesOf(s), r.Spec.Waves)
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 )
@@ -13,7 +13,7 @@ import (
 // CheckMoves refuses an app that takes over objects of an app that the same commit removes, usually because a directory
 // was renamed. A site would delete the old app before it knows whether the new one works, and a rollback would leave it
 // with neither. newest is the content of the newest release: a pinned site may still have an app removed long ago.
-func CheckMoves(fleet *repo.Fleet, plan render.Plan, newest history.Bundles) error {
+func CheckMoves(fleet *repo.Fleet, plan render.Plan, newest assignment.Bundles) error {
 	var findings repo.Findings
 	for _, now := range plan.Apps {
 		i := slices.IndexFunc(fleet.Apps, func(a *repo.App) bool { return a.Name == now.Name })

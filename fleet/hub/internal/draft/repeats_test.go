@@ -34,7 +34,7 @@ func TestStoppedContent(t *testing.T) {
 			c.tell(row.story)
 			for want := range strings.FieldsSeq(row.want) {
 				app, state, _ := strings.Cut(want, ":")
-				if got := c.ownerOf(app).Status.State; string(got) != state {
+				if got := c.currentRollout(app).Status.State; string(got) != state {
 					c.fail("%s is %s, want %s", app, got, state)
 				}
 			}
@@ -44,8 +44,8 @@ func TestStoppedContent(t *testing.T) {
 
 func TestQueuedChanges(t *testing.T) {
 	for name, row := range map[string]struct {
-		story string
-		owner string
+		story   string
+		current string
 	}{
 		"it waits":                          {"pos=6 pos=7", "r-000002-pos"},
 		"only the newest starts":            {"pos=6 pos=7 pos=9 promote:pos", "r-000004-pos"},
@@ -58,8 +58,8 @@ func TestQueuedChanges(t *testing.T) {
 			c := newChain(t, 1, map[string]int{}, false)
 			c.head.queue = true
 			c.tell(row.story)
-			if got := c.ownerOf("pos").Name; got != row.owner {
-				c.fail("%s owns pos, want %s", got, row.owner)
+			if got := c.currentRollout("pos").Name; got != row.current {
+				c.fail("%s has pos, want %s", got, row.current)
 			}
 		})
 	}
@@ -69,15 +69,15 @@ func (c *chain) tell(story string) {
 	for step := range strings.FieldsSeq(story) {
 		switch verb, app, _ := strings.Cut(step, ":"); verb {
 		case "hold":
-			c.steer(c.ownerOf(app).Name, "ann", verb, func(spec *api.RolloutSpec) { spec.Hold = true })
+			c.steer(c.currentRollout(app).Name, "ann", verb, func(spec *api.RolloutSpec) { spec.Hold = true })
 		case "undo":
-			c.steerRollout(c.ownerOf(app), 3)
+			c.steerRollout(c.currentRollout(app), 3)
 		case "first":
-			c.steer(c.ownerOf(app).Name, "ann", "undo", func(spec *api.RolloutSpec) { spec.Undo = "r-000001" })
+			c.steer(c.currentRollout(app).Name, "ann", "undo", func(spec *api.RolloutSpec) { spec.Undo = "r-000001" })
 		case "resume":
-			c.resume(c.ownerOf(app))
+			c.resume(c.currentRollout(app))
 		case "promote":
-			c.promote(c.ownerOf(app))
+			c.promote(c.currentRollout(app))
 		default:
 			for change := range strings.SplitSeq(step, ",") {
 				app, text, _ := strings.Cut(change, "=")

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 )
 
@@ -87,7 +87,7 @@ func (w *world) noteAssignment(s *shop, before map[string]string) {
 		s.agent.recordedFrom = len(w.releases) + 1
 	}
 	for app, content := range s.values {
-		if content != before[app] && !history.Stages(&s.Seat) {
+		if content != before[app] && !assignment.Stages(&s.Seat) {
 			s.agent.unscheduled[content] = !s.selectedBy(w.rules)
 		}
 	}
@@ -106,7 +106,7 @@ func (w *world) checkActivation(s *shop, app *shopApp) {
 			w.seen["rollback outside a window"]++
 		}
 		return
-	case a.heard.stopped[app.wanted] && w.stoppedContent[app.wanted] && history.Stages(&s.Seat):
+	case a.heard.stopped[app.wanted] && w.stoppedContent[app.wanted] && assignment.Stages(&s.Seat):
 		w.fail("%s activates %s, and has been in contact since that was stopped", s.Site, app.wanted)
 	case w.overridden[app.wanted]:
 		if !inside {
@@ -127,7 +127,7 @@ func (w *world) checkActivation(s *shop, app *shopApp) {
 		w.seen["activation without a window"]++
 	case offline:
 		w.seen["activation while cut off"]++
-	case !history.Stages(&s.Seat):
+	case !assignment.Stages(&s.Seat):
 		w.seen["activation of an older site"]++
 	default:
 		w.seen["activation in a window"]++

@@ -7,7 +7,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 	"github.com/atollhq/atoll/fleet/internal/window"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -100,7 +100,7 @@ func (w *world) run(s *shop, elapsed time.Duration) {
 
 func (w *world) tryToActivate(s *shop, app *shopApp, first bool) {
 	a, wait := &s.agent, wire.WaitReason("")
-	if history.Stages(&s.Seat) {
+	if assignment.Stages(&s.Seat) {
 		site := activation.Site{
 			Calendar: a.calendar, Hold: a.hold, Now: w.now.Add(a.offset), Skew: -a.offset, Contact: activation.CutOff,
 			ConfirmedAt: a.confirmedAt, Approval: a.terms.Schedule.Approval(),

@@ -11,8 +11,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -34,7 +34,7 @@ type checker struct {
 }
 
 // contentOf lists what a release brings for a rollout's apps and the approved release before it did not.
-func (w *world) contentOf(r *history.Rollout) (content []string) {
+func (w *world) contentOf(r *assignment.Rollout) (content []string) {
 	for _, s := range w.shops[:2] { // one of each region
 		for i, at := range w.releases[r.Spec.Release].appsAt(s) {
 			before := w.releases[r.Change.Apps[at.App].Approved]
@@ -47,7 +47,7 @@ func (w *world) contentOf(r *history.Rollout) (content []string) {
 }
 
 // stopped records a hold or an undo. A halt stops only the content that fails.
-func (w *world) stopped(r *history.Rollout, halted bool) {
+func (w *world) stopped(r *assignment.Rollout, halted bool) {
 	for _, content := range w.contentOf(r) {
 		if r.Previous == "" && int64(w.born[content]) < r.Number {
 			continue // without an approved release to compare with, contentOf lists what other rollouts brought too
@@ -109,13 +109,13 @@ func (w *world) checkAssignment(s *shop, before map[string]string) {
 // stepsBack reports whether an undo may return a site with a schedule or a hold to content that it has run.
 func (w *world) stepsBack(s *shop, content string) bool {
 	return (s.selectedBy(w.rules) || s.Hold != nil) && s.agent.hasRun(content) &&
-		slices.ContainsFunc(w.history().Active, func(r *history.Rollout) bool { return r.Policy.Undo })
+		slices.ContainsFunc(w.ledger().Active, func(r *assignment.Rollout) bool { return r.Policy.Undo })
 }
 
 // takenBack reports whether a site has only staged pos, for a rollout that a newer one has replaced.
 func (w *world) takenBack(s *shop) bool {
 	_, gated := s.Terms.Gates["pos"]
-	return gated && s.ReleaseOf("pos") < w.history().Owner("pos").Spec.Release
+	return gated && s.ReleaseOf("pos") < w.ledger().CurrentRollout("pos").Spec.Release
 }
 
 func (w *world) pos() wire.Digest { return bundle("pos", w.head.versions["pos"]) }
@@ -146,14 +146,14 @@ func (w *world) randomPush() {
 	}
 }
 
-func (w *world) promote(r *history.Rollout) {
+func (w *world) promote(r *assignment.Rollout) {
 	if r.Covers("pos") {
 		w.approved[bundle("pos", w.releases[r.Spec.Release].versions["pos"])] = true
 	}
 	w.steer(r.Name, "ann", "promote", func(spec *api.RolloutSpec) { spec.Promote = r.Status.Wave + 1 })
 }
 
-func (w *world) resume(r *history.Rollout) {
+func (w *world) resume(r *assignment.Rollout) {
 	for _, content := range w.contentOf(r) {
 		delete(w.stoppedContent, content)
 		delete(w.inForce.stopped, content) // a second stop counts only once the hub has passed that one on
@@ -164,7 +164,7 @@ func (w *world) resume(r *history.Rollout) {
 }
 
 func (w *world) randomSteering() {
-	active := w.history().Active
+	active := w.ledger().Active
 	r := active[w.rnd.IntN(len(active))]
 	switch choice := w.rnd.IntN(7); {
 	case r.Status.State == "":
@@ -192,7 +192,7 @@ func (w *world) randomSiteEvent() {
 	case 1:
 		s.Suspend = !s.Suspend
 	case 2:
-		if s.agent.hold = nil; s.Hold == nil && history.Stages(&s.Seat) {
+		if s.agent.hold = nil; s.Hold == nil && assignment.Stages(&s.Seat) {
 			s.agent.hold = &wire.Hold{Reason: "stocktaking"}
 		}
 	default:
@@ -237,9 +237,9 @@ func (w *world) converge() {
 	for range 1000 {
 		w.pass(step)
 		w.reconcile(false)
-		h := w.history()
+		ledger := w.ledger()
 		settled := true
-		for _, r := range h.Active {
+		for _, r := range ledger.Active {
 			if r.Status.State == rollout.AwaitingApproval {
 				w.promote(r)
 			}
@@ -249,8 +249,8 @@ func (w *world) converge() {
 		if !settled {
 			continue
 		}
-		if approved := h.Approved(); approved.Release != h.Newest() || len(approved.Overrides) > 0 {
-			w.fail("%+v is approved, not %s", approved, h.Newest())
+		if approved := ledger.Approved(); approved.Release != ledger.Newest() || len(approved.Overrides) > 0 {
+			w.fail("%+v is approved, not %s", approved, ledger.Newest())
 		}
 		for _, s := range w.shops {
 			for _, at := range w.head.appsAt(s) {
@@ -265,7 +265,7 @@ func (w *world) converge() {
 	w.fail("the fleet does not converge")
 }
 
-// Random pushes, steering, outages and hub crashes run through history, draft and the planner. In every fleet:
+// Random pushes, steering, outages and hub crashes run through assignment, draft and the planner. In every fleet:
 //
 //   - no site newly gets content that was held, undone or halted for failing, until a user resumes it;
 //   - content that waits for approval stays within its canaries, whatever else is pushed;

@@ -9,7 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/rollout"
 )
 
@@ -26,7 +26,7 @@ func weekZones() []string {
 
 // A week of a chain in 24 time zones: five releases, of which one halts, one is held for a day and one is undone; a
 // freeze; outages of up to three days; wrong clocks; holds at sites; and older sites. The hub decides with packages
-// history, draft and rollout, and each site with package activation. checkActivation judges every activation.
+// assignment, draft and rollout, and each site with package activation. checkActivation judges every activation.
 func TestWeek(t *testing.T) {
 	size := 240
 	if os.Getenv("ATOLL_SOAK") != "" {
@@ -58,9 +58,9 @@ func TestWeek(t *testing.T) {
 	release := func(version int) func() {
 		return func() { w.head.versions["menu"] = version; w.push("menu") }
 	}
-	steer := func(change func(*history.Rollout, *api.RolloutSpec), stops bool) func() {
+	steer := func(change func(*assignment.Rollout, *api.RolloutSpec), stops bool) func() {
 		return func() {
-			r := w.history().Active[0]
+			r := w.ledger().Active[0]
 			if w.stopped(r, false); !stops {
 				clear(w.stoppedContent)
 			}
@@ -71,10 +71,10 @@ func TestWeek(t *testing.T) {
 		1:   release(6),
 		54:  release(8), // fails everywhere
 		70:  release(9),
-		100: steer(func(_ *history.Rollout, spec *api.RolloutSpec) { spec.Hold = true }, true),
-		106: steer(func(_ *history.Rollout, spec *api.RolloutSpec) { spec.Hold = false }, false),
+		100: steer(func(_ *assignment.Rollout, spec *api.RolloutSpec) { spec.Hold = true }, true),
+		106: steer(func(_ *assignment.Rollout, spec *api.RolloutSpec) { spec.Hold = false }, false),
 		130: release(10),
-		162: steer(func(r *history.Rollout, spec *api.RolloutSpec) { spec.Undo = r.Previous }, true),
+		162: steer(func(r *assignment.Rollout, spec *api.RolloutSpec) { spec.Undo = r.Previous }, true),
 		163: release(11),
 	}
 	backAt := map[*shop]time.Time{}
@@ -119,7 +119,7 @@ func (w *world) disturb(backAt map[*shop]time.Time) {
 			longest := map[bool]int{true: 72, false: 14}[n == 0]
 			backAt[s] = w.now.Add(time.Duration(1+w.rnd.IntN(longest)) * time.Hour)
 			w.setPhase(s, api.PhaseAway)
-		case n == 20 && history.Stages(&s.Seat):
+		case n == 20 && assignment.Stages(&s.Seat):
 			s.agent.hold = &wire.Hold{Reason: "stocktaking"}
 		case n < 200:
 			s.agent.hold = nil

@@ -17,8 +17,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
@@ -40,15 +40,15 @@ type world struct {
 	head     commit
 	releases map[string]*released
 	objects  []*api.Rollout
-	rows     map[string]*history.Rollout // with only their members
-	decoded  map[string]*history.Rollout // objects that have not changed since
-	loaded   *history.History            // likewise
-	fleets   map[string]*repo.Fleet      // most commits share their settings
+	rows     map[string]*assignment.Rollout // with only their members
+	decoded  map[string]*assignment.Rollout // objects that have not changed since
+	loaded   *assignment.Ledger             // likewise
+	fleets   map[string]*repo.Fleet         // most commits share their settings
 	windows  *schedule.Set
 	byName   map[string]*shop
 	// A large world keeps its observations between steps, as the controller does, and skips the costly checks.
 	large     bool
-	observed  history.Sites
+	observed  assignment.Sites
 	fixedDraw bool // waves draw the same sites whatever the release's number is
 	writes    int
 	resumed   map[string]bool // rollouts
@@ -73,9 +73,9 @@ type released struct {
 
 func newWorld(t *testing.T, seed uint64, now time.Time, seen map[string]int) *world {
 	return &world{
-		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), now: now, releases: map[string]*released{}, rows: map[string]*history.Rollout{},
+		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), now: now, releases: map[string]*released{}, rows: map[string]*assignment.Rollout{},
 		head: commit{versions: map[string]int{"pos": 1, "menu": 1}, canaries: 2, posAtOnce: 3}, byName: map[string]*shop{},
-		resumed: map[string]bool{}, decoded: map[string]*history.Rollout{}, fleets: map[string]*repo.Fleet{},
+		resumed: map[string]bool{}, decoded: map[string]*assignment.Rollout{}, fleets: map[string]*repo.Fleet{},
 		checker: checker{
 			stoppedContent: map[string]bool{}, canaryBudget: map[wire.Digest]int{}, approved: map[wire.Digest]bool{}, seen: seen,
 			born: map[string]int{}, overridden: map[string]bool{}, zones: map[string]*time.Location{}, inForce: &decisions{},
@@ -176,14 +176,14 @@ func (w *world) EachSite(do func(*sites.Seat)) error {
 }
 
 // LoadMembers implements draft.State.
-func (w *world) LoadMembers(r *history.Rollout) error {
+func (w *world) LoadMembers(r *assignment.Rollout) error {
 	row := w.rows[r.Name]
 	r.Members, r.Wave, r.Changed, r.KnownFailures = row.Members, row.Wave, row.Changed, row.KnownFailures
 	return nil
 }
 
-func (w *world) storeMembers(name string, m history.Membership) {
-	w.rows[name] = &history.Rollout{}
+func (w *world) storeMembers(name string, m assignment.Membership) {
+	w.rows[name] = &assignment.Rollout{}
 	w.rows[name].SetMembers(m)
 	w.logf("  %s has %v in waves of %v", name, m.Members[:min(len(m.Members), 20)], m.Waves)
 }
@@ -197,11 +197,11 @@ func (w *world) Definitions(release string) (*draft.Definitions, error) {
 func (w *world) Cohorts(string) (cohort.Set, error) { return nil, nil }
 
 // Bundles implements draft.State.
-func (w *world) Bundles(release string) (history.Bundles, error) {
+func (w *world) Bundles(release string) (assignment.Bundles, error) {
 	if w.releases[release] == nil {
 		return nil, nil
 	}
-	bundles := history.Bundles{}
+	bundles := assignment.Bundles{}
 	for app, version := range w.releases[release].versions {
 		bundles[app] = []string{string(bundle(app, version))}
 	}
@@ -225,26 +225,26 @@ func (w *world) Render(release string, _ map[string]bool) (*render.Result, error
 	return result, nil
 }
 
-func (w *world) rollouts() (all []*history.Rollout) {
+func (w *world) rollouts() (all []*assignment.Rollout) {
 	for _, o := range w.objects {
 		if w.decoded[o.Name] == nil {
-			w.decoded[o.Name] = history.FromObject(o, func(release string) bool { return w.releases[release] != nil })
+			w.decoded[o.Name] = assignment.FromObject(o, func(release string) bool { return w.releases[release] != nil })
 		}
 		all = append(all, new(*w.decoded[o.Name]))
 	}
-	return history.Arrange(all)
+	return assignment.Arrange(all)
 }
 
-func (w *world) history() *history.History {
+func (w *world) ledger() *assignment.Ledger {
 	if w.loaded != nil && w.loaded.Windows == w.windows && len(w.loaded.Rollouts) == len(w.objects) {
 		return w.loaded
 	}
-	h := history.New(w.rollouts(), "")
-	h.Windows, w.loaded = w.windows, h
-	for _, r := range h.Active {
+	ledger := assignment.New(w.rollouts(), "")
+	ledger.Windows, w.loaded = w.windows, ledger
+	for _, r := range ledger.Active {
 		w.must(w.LoadMembers(r))
 	}
-	return h
+	return ledger
 }
 
 func (w *world) object(name string) *api.Rollout {
@@ -260,13 +260,13 @@ func (w *world) steer(name, user, reason string, change func(*api.RolloutSpec)) 
 	o.Spec.Reason = reason
 	o.Generation++
 	w.observed = nil
-	metav1.SetMetaDataAnnotation(&o.ObjectMeta, history.AnnotationSteeredBy, user)
+	metav1.SetMetaDataAnnotation(&o.ObjectMeta, assignment.AnnotationSteeredBy, user)
 	w.logf("%q steers %s: %s", user, name, reason)
 }
 
 // push releases the head commit.
 func (w *world) push(what string) {
-	name := history.ReleaseName(int64(len(w.releases) + 1))
+	name := assignment.ReleaseName(int64(len(w.releases) + 1))
 	rel := &released{commit: w.head, fleet: w.load(w.head)}
 	rel.versions = maps.Clone(rel.versions)
 	w.releases[name] = rel
@@ -275,7 +275,7 @@ func (w *world) push(what string) {
 	if w.fixedDraw {
 		seed = string(w.pos())
 	}
-	plan, err := draft.Build(draft.Input{Seed: seed, Fleet: rel.fleet, Rendered: rendered, History: w.history(), State: w, Windows: w.windows, Now: w.now})
+	plan, err := draft.Build(draft.Input{Seed: seed, Fleet: rel.fleet, Rendered: rendered, Ledger: w.ledger(), State: w, Windows: w.windows, Now: w.now})
 	w.must(err)
 	w.logf("push %s: %s, %v", name, what, rel.versions)
 	for _, d := range plan.Drafts {
@@ -291,7 +291,7 @@ func (w *world) push(what string) {
 		}
 		o, change := w.object(a.Rollout.Name), *a.Rollout.Change
 		o.Spec.Waves, o.Spec.Promote, change.Restarted = a.Spec.Waves, 0, name
-		o.Annotations[history.AnnotationChange] = change.Encode()
+		o.Annotations[assignment.AnnotationChange] = change.Encode()
 		o.Generation++
 		w.storeMembers(o.Name, *a.Members)
 		w.seen["restarted"]++
@@ -309,27 +309,27 @@ func (w *world) push(what string) {
 // reconcile is one pass of the controller. With crash, it may stop between any two writes.
 func (w *world) reconcile(crash bool) {
 	crashes := func() bool { return crash && w.rnd.IntN(15) == 0 }
-	h := w.history()
-	for _, r := range h.Supersede(w.now) {
+	ledger := w.ledger()
+	for _, r := range ledger.Supersede(w.now) {
 		w.object(r.Name).Status = r.APIStatus()
 	}
-	if len(w.releases) > history.KeepReleases {
-		for _, r := range h.Expired() {
+	if len(w.releases) > assignment.KeepReleases {
+		for _, r := range ledger.Expired() {
 			w.objects = slices.DeleteFunc(w.objects, func(o *api.Rollout) bool { return o.Name == r.Name })
 			w.seen["expired"]++
 		}
 	}
-	observed, byName := w.observe(h), w.byName
-	for i, r := range h.InStepOrder {
-		step := observed.Decide(h, i, w.now)
-		if !w.large && !w.fixedDraw && !reflect.DeepEqual(step, observed.Decide(h, i, w.now)) {
+	observed, byName := w.observe(ledger), w.byName
+	for i, r := range ledger.InStepOrder {
+		step := observed.Decide(ledger, i, w.now)
+		if !w.large && !w.fixedDraw && !reflect.DeepEqual(step, observed.Decide(ledger, i, w.now)) {
 			w.fail("the same state gives another decision than %+v", step)
 		}
 		if step.Status.Totals.Failed > 0 { // simulated sites roll back, so this can only be a deadline
 			w.fail("%s counts a site as failed: %+v", r.Name, step.Status)
 		}
 		if step.Start != nil {
-			w.object(r.Name).Annotations[history.AnnotationChange] = step.Start.Encode()
+			w.object(r.Name).Annotations[assignment.AnnotationChange] = step.Start.Encode()
 			w.logf("%s starts", r.Name)
 			w.seen["started"]++
 			return
@@ -358,7 +358,7 @@ func (w *world) reconcile(crash bool) {
 			w.object(r.Name).Status = r.APIStatus()
 		}
 		for _, name := range step.Revert {
-			a, ok, err := h.Revert(&byName[name].Seat, r, w.Bundles)
+			a, ok, err := ledger.Revert(&byName[name].Seat, r, w.Bundles)
 			if w.must(err); ok {
 				w.assign(byName[name], a, "reverted by "+r.Name)
 			}
@@ -367,55 +367,55 @@ func (w *world) reconcile(crash bool) {
 			if crashes() {
 				return
 			}
-			advance := h.Advance
+			advance := ledger.Advance
 			if n >= len(step.Assign) {
-				advance = h.Queue
+				advance = ledger.Queue
 			}
-			a, ok, err := advance(&byName[name].Seat, r, h.Approved(), w.Bundles, w.now)
+			a, ok, err := advance(&byName[name].Seat, r, ledger.Approved(), w.Bundles, w.now)
 			if w.must(err); ok {
 				before := byName[name].values
 				w.assign(byName[name], a, r.Name)
 				for app, content := range byName[name].values {
 					if w.fixedDraw && len(before) > 0 && content != before[app] && !r.Covers(app) {
-						w.fail("%s gets %s from %s, which does not own the app", name, content, r.Name)
+						w.fail("%s gets %s from %s, which does not have the app", name, content, r.Name)
 					}
 					w.overridden[content] = w.overridden[content] || (r.Spec.Override && r.Covers(app))
 				}
-				observed.Assigned(h, name, a, w.now)
+				observed.Assigned(ledger, name, a, w.now)
 			}
 		}
 		if step.Hold {
-			observed = w.observe(h)
+			observed = w.observe(ledger)
 		}
 	}
 	if crashes() {
 		return
 	}
 	for _, name := range observed.Stale() {
-		w.setTerms(byName[name], h.Terms(&byName[name].Seat))
+		w.setTerms(byName[name], ledger.Terms(&byName[name].Seat))
 	}
-	for _, name := range slices.Sorted(slices.Values(observed.TakeUnassigned(h))) {
-		if a, ok := h.Reassign(&byName[name].Seat, false, h.Approved(), w.now); ok {
+	for _, name := range slices.Sorted(slices.Values(observed.TakeUnassigned(ledger))) {
+		if a, ok := ledger.Reassign(&byName[name].Seat, false, ledger.Approved(), w.now); ok {
 			w.assign(byName[name], a, "approved")
 		}
 	}
 	w.noteDecisions()
 }
 
-func (w *world) observe(h *history.History) history.Sites {
+func (w *world) observe(ledger *assignment.Ledger) assignment.Sites {
 	if w.observed == nil || !w.large {
-		w.observed = history.Sites{}
+		w.observed = assignment.Sites{}
 	}
 	for _, s := range w.shops {
 		if s.dirty || w.observed[s.Site] == nil {
-			w.observed[s.Site], s.dirty = h.Observe(&s.Seat), false
+			w.observed[s.Site], s.dirty = ledger.Observe(&s.Seat), false
 		}
 	}
 	return w.observed
 }
 
 // assign renders an assignment and stores it as sites.Store.Assign does.
-func (w *world) assign(s *shop, a history.Assignment, cause string) {
+func (w *world) assign(s *shop, a assignment.Assignment, cause string) {
 	var apps []sites.ToldApp
 	values, own := map[string]string{}, map[string]map[string]any{}
 	for _, app := range slices.Sorted(maps.Keys(w.head.versions)) {
@@ -440,7 +440,7 @@ func (w *world) assign(s *shop, a history.Assignment, cause string) {
 	before := s.values
 	encoded, err := json.Marshal(own)
 	w.must(err)
-	if history.Accepted(&s.Seat) || a.Changes == nil {
+	if assignment.Accepted(&s.Seat) || a.Changes == nil {
 		s.ChangedApps = a.Changes
 	} else if s.ChangedApps != nil {
 		s.ChangedApps = slices.Concat(s.ChangedApps, a.Changes)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -14,13 +14,13 @@ import (
 
 // stopOf returns the rollout whose stop applies to a changed app, or nil. Of the rollouts with the same content, the
 // newest decides.
-func (b *builder) stopOf(app string) (*history.Rollout, error) {
-	var unstopped []*history.Rollout
-	for _, r := range b.History.Rollouts {
+func (b *builder) stopOf(app string) (*assignment.Rollout, error) {
+	var unstopped []*assignment.Rollout
+	for _, r := range b.Ledger.Rollouts {
 		switch {
 		case !r.Brought(app), r.Repeats && r.Change == nil: // an older hub copied the stop into every release
 			continue
-		case b.History.StopOf(r, app) == "":
+		case b.Ledger.StopOf(r, app) == "":
 			unstopped = append(unstopped, r)
 			continue
 		}
@@ -44,8 +44,8 @@ func (b *builder) stopOf(app string) (*history.Rollout, error) {
 
 // repeats reports whether the new release would give some site what r introduced of an app. A commit that edits the
 // values of a few sites says nothing about those of all others, so one such site is enough.
-func (b *builder) repeats(r *history.Rollout, app string) (bool, error) {
-	baseline, next := b.History.BaselineOf(r, app), b.bundles[app]
+func (b *builder) repeats(r *assignment.Rollout, app string) (bool, error) {
+	baseline, next := b.Ledger.BaselineOf(r, app), b.bundles[app]
 	if r.Policy.Undo && r.Spec.Undo < baseline { // what the undo returned to is not stopped
 		baseline = r.Spec.Undo
 	}
@@ -62,7 +62,7 @@ func (b *builder) repeats(r *history.Rollout, app string) (bool, error) {
 			return false, nil
 		}
 		// Site files may be the fix for a halt, but their author does not overrule a user who has stopped the app.
-		bySiteFiles := !b.redefined[app] && b.History.StopOf(r, app) != history.Halted
+		bySiteFiles := !b.redefined[app] && b.Ledger.StopOf(r, app) != assignment.Halted
 		if bySiteFiles || b.kept[app] || len(b.changedAt[app]) == 0 {
 			return true, nil
 		}
@@ -71,7 +71,7 @@ func (b *builder) repeats(r *history.Rollout, app string) (bool, error) {
 }
 
 // whyStopped returns the reason for a rollout that repeats content which r has stopped.
-func whyStopped(r *history.Rollout, stop history.Stop) string {
+func whyStopped(r *assignment.Rollout, stop assignment.Stop) string {
 	if r.Repeats {
 		return r.Spec.Reason
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/render"
 )
 
@@ -33,7 +33,7 @@ func TestStoppedValuesOfAnAppThatIsMissing(t *testing.T) {
 
 // An inherited stop is recorded in an annotation. Rollouts stored by an older hub have only the ending of their reason.
 func TestInheritedStopIsRecorded(t *testing.T) {
-	held := &history.Rollout{Name: "r-000002"}
+	held := &assignment.Rollout{Name: "r-000002"}
 	held.Policy.Hold, held.SteeredBy = true, "ann"
 	const oldReason = "this content was held by ann in r-000002; push a fix, or resume it"
 	for _, row := range []struct {
@@ -47,10 +47,10 @@ func TestInheritedStopIsRecorded(t *testing.T) {
 		{"steered since", func(o *api.Rollout) { o.Generation = 2 }, false},
 		{"a user typed the old ending", func(o *api.Rollout) { o.Annotations, o.Spec.Reason, o.Generation = nil, oldReason, 2 }, false},
 	} {
-		object := (&Draft{Apps: []string{"pos"}, kin: kin{Repeats: held}, change: &history.Change{}}).Object("r-000003")
+		object := (&Draft{Apps: []string{"pos"}, kin: kin{Repeats: held}, change: &assignment.Change{}}).Object("r-000003")
 		object.Generation = 1
 		row.change(object)
-		if got := history.FromObject(object, nil).Repeats; got != row.want {
+		if got := assignment.FromObject(object, nil).Repeats; got != row.want {
 			t.Errorf("%s: %t", row.name, got)
 		}
 	}

@@ -31,7 +31,7 @@ func newPair(t *testing.T, culprit string, sameRollout bool) *pair {
 	w.converge()
 	w.head.versions = map[string]int{"pos": 6, "menu": 6}
 	w.newAttempt("both apps")
-	p := &pair{world: w, canary: w.byName[w.history().Active[0].Members[0]], culprit: bundle(culprit, 6)}
+	p := &pair{world: w, canary: w.byName[w.ledger().Active[0].Members[0]], culprit: bundle(culprit, 6)}
 	p.expect(5, 5, 1)
 	return p
 }
@@ -62,7 +62,7 @@ func (p *pair) expect(menu, pos, outages int) {
 		p.reconcile(false)
 		p.judge()
 		p.pass(time.Minute)
-		for _, r := range p.history().Active {
+		for _, r := range p.ledger().Active {
 			if r.Status.State == "AwaitingApproval" {
 				p.promote(r)
 			}
@@ -84,7 +84,7 @@ func (p *pair) correctPOS() {
 }
 
 func (p *pair) resumeMenu() {
-	p.steer(p.history().Owner("menu").Name, "ann", "resume", func(spec *api.RolloutSpec) { spec.Hold = false })
+	p.steer(p.ledger().CurrentRollout("menu").Name, "ann", "resume", func(spec *api.RolloutSpec) { spec.Hold = false })
 }
 
 func TestTheCanaryTriesWhatTheFleetGets(t *testing.T) {
@@ -124,7 +124,7 @@ func TestTheCanaryTriesWhatTheFleetGets(t *testing.T) {
 	})
 	t.Run("the other app is undone", func(t *testing.T) {
 		p := newPair(t, "menu", false)
-		r := p.history().Active[0]
+		r := p.ledger().Active[0]
 		p.steer(r.Name, "ann", "undo", func(spec *api.RolloutSpec) { spec.Undo = r.Previous })
 		p.expect(5, 5, 1)
 	})

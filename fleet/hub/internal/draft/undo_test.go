@@ -42,7 +42,7 @@ func undoOverride(t *testing.T, pushes int) {
 		w.head.versions["menu"] = version
 		w.push("menu")
 		expect("after a push", 5, open...)
-		return w.history().Owner("menu").Name
+		return w.ledger().CurrentRollout("menu").Name
 	}
 	undo := func(name string) {
 		w.steer(name, "ann", "undo", func(spec *api.RolloutSpec) { spec.Undo = w.object(name).Status.Previous })

@@ -39,9 +39,9 @@ func TestUndoBeforeAnyApproval(t *testing.T) {
 		w.fail("the canaries had %v, and have %v", first, second)
 	}
 
-	h := w.history()
-	for _, r := range h.Active {
-		h.Steer(r, r)
+	ledger := w.ledger()
+	for _, r := range ledger.Active {
+		ledger.Steer(r, r)
 		if r.Previous != "" {
 			continue // a rollout without apps
 		}

@@ -6,13 +6,13 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/render"
 )
 
 // repeatsValues compares site by site, for content that differs without a different bundle: variable values, and the
 // sites that an app targets.
-func (b *builder) repeatsValues(r *history.Rollout, baseline, app string) (again bool) {
+func (b *builder) repeatsValues(r *assignment.Rollout, baseline, app string) (again bool) {
 	if len(b.changedAt[app]) == 0 {
 		return false
 	}
@@ -26,7 +26,7 @@ func (b *builder) repeatsValues(r *history.Rollout, baseline, app string) (again
 	}
 	if err != nil { // when in doubt the app stays stopped; a user can resume it
 		b.warnings = append(b.warnings, fmt.Errorf("what %s brought of app %s cannot be compared: %w", r.Name, app, err))
-		return b.History.StopOf(r, app) != ""
+		return b.Ledger.StopOf(r, app) != ""
 	}
 	return again
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/window"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -71,7 +71,7 @@ func (b *builder) postponed(s *sites.Seat, t *timing) bool {
 	if site != nil && zone == "" {
 		t.noZone++
 	}
-	if site != nil && !history.Stages(s) {
+	if site != nil && !assignment.Stages(s) {
 		t.older++
 	}
 	switch {

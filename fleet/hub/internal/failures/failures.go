@@ -16,9 +16,9 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/parent"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
@@ -38,19 +38,19 @@ type Service struct {
 	Store   *rolloutstore.Store
 	Catalog *catalog.Catalog
 	Images  *siteimages.Index
-	History func() *history.History
+	Ledger  func() *assignment.Ledger
 	Regions func(ctx context.Context, path string) []parent.RegionAnswer
 	Gate    *auth.Gate
 }
 
-func ofRollout[T any](s *Service, next func(*http.Request, user.Info, *history.Rollout) (T, error)) route.Func[T] {
+func ofRollout[T any](s *Service, next func(*http.Request, user.Info, *assignment.Rollout) (T, error)) route.Func[T] {
 	return func(r *http.Request, who user.Info) (none T, _ error) {
 		name := r.PathValue("name")
 		scope := s.Gate.Scope(who)
-		if known := s.History().Resolve(name); known != nil && scope.SeesTeam(known.Team) {
+		if known := s.Ledger().Resolve(name); known != nil && scope.SeesTeam(known.Team) {
 			return next(r, who, known)
 		}
-		var stored *history.Rollout // the controller may not have loaded it yet
+		var stored *assignment.Rollout // the controller may not have loaded it yet
 		var err error
 		if wire.ValidName(name) {
 			stored, err = s.Store.Get(r.Context(), name)
@@ -68,7 +68,7 @@ func ofRollout[T any](s *Service, next func(*http.Request, user.Info, *history.R
 
 // visibleFailures keeps the failures at the user's sites. In a team's own rollout it also keeps those at the team's
 // sites, without the message of a failure that no app of the rollout explains.
-func (s *Service) visibleFailures(who user.Info, of *history.Rollout, all []history.Failure) (kept []history.Failure) {
+func (s *Service) visibleFailures(who user.Info, of *assignment.Rollout, all []assignment.Failure) (kept []assignment.Failure) {
 	scope, visible := s.Gate.Scope(who), s.Gate.VisibleSites(who)
 	for _, f := range all {
 		if !visible(f.Site) {
@@ -76,7 +76,7 @@ func (s *Service) visibleFailures(who user.Info, of *history.Rollout, all []hist
 				continue
 			}
 			if !slices.Contains(of.Spec.Apps, f.App) {
-				f = history.Failure{Site: f.Site, Outcome: f.Outcome, At: f.At, Undo: f.Undo, Message: outsideTeam}
+				f = assignment.Failure{Site: f.Site, Outcome: f.Outcome, At: f.At, Undo: f.Undo, Message: outsideTeam}
 			}
 		}
 		kept = append(kept, f)
@@ -91,7 +91,7 @@ func (s *Service) seesAll(who user.Info) bool {
 	return !scope.Bounded() || scope.Everywhere(access.View)
 }
 
-func (s *Service) serveFailures(r *http.Request, who user.Info, of *history.Rollout) (*hubapi.RolloutFailures, error) {
+func (s *Service) serveFailures(r *http.Request, who user.Info, of *assignment.Rollout) (*hubapi.RolloutFailures, error) {
 	stored, err := s.Store.Failures(r.Context(), of.Name)
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func (s *Service) serveFailures(r *http.Request, who user.Info, of *history.Roll
 	return &out, nil
 }
 
-func (s *Service) addRegions(ctx context.Context, to *rolloutstore.Failures, of *history.Rollout) (warnings []string) {
+func (s *Service) addRegions(ctx context.Context, to *rolloutstore.Failures, of *assignment.Rollout) (warnings []string) {
 	query := url.Values{"commit": {s.Catalog.Get(of.Spec.Release).Commit}, "rollout": {of.Name}}
 	for _, answer := range s.Regions(ctx, pathOfCommit+"?"+query.Encode()) {
 		var there rolloutstore.Failures
@@ -137,7 +137,7 @@ func (s *Service) addRegions(ctx context.Context, to *rolloutstore.Failures, of 
 func (s *Service) serveCommit(r *http.Request, who user.Info) (*rolloutstore.Failures, error) {
 	var out rolloutstore.Failures
 	commit, visible := r.URL.Query().Get("commit"), s.Gate.VisibleSites(who)
-	for _, one := range s.History().Rollouts {
+	for _, one := range s.Ledger().Rollouts {
 		wanted := commit != "" && s.Catalog.Get(one.Spec.Release).Commit == commit
 		if parent := r.URL.Query().Get("rollout"); parent != "" && one.Change != nil && one.Change.Parent != "" {
 			wanted = one.Change.Parent == parent // the region may have skipped the commit
@@ -150,14 +150,14 @@ func (s *Service) serveCommit(r *http.Request, who user.Info) (*rolloutstore.Fai
 			return nil, err
 		}
 		out.Full = out.Full || stored.Full
-		out.Items = append(out.Items, slices.DeleteFunc(stored.Items, func(f history.Failure) bool { return !visible(f.Site) })...)
+		out.Items = append(out.Items, slices.DeleteFunc(stored.Items, func(f assignment.Failure) bool { return !visible(f.Site) })...)
 	}
 	return &out, nil
 }
 
 // serveImages compares a rollout's images with those of the release that was approved before. A user who is limited to
 // some sites gets none, because the variants of other sites are among them. A team gets those of its own rollouts.
-func (s *Service) serveImages(r *http.Request, who user.Info, of *history.Rollout) ([]hubapi.AppImageChange, error) {
+func (s *Service) serveImages(r *http.Request, who user.Info, of *assignment.Rollout) ([]hubapi.AppImageChange, error) {
 	var changes []hubapi.AppImageChange
 	var err error
 	if s.seesAll(who) || s.Gate.Scope(who).InTeam(of.Team) {
@@ -166,7 +166,7 @@ func (s *Service) serveImages(r *http.Request, who user.Info, of *history.Rollou
 	return changes, err
 }
 
-func (s *Service) imageChanges(ctx context.Context, of *history.Rollout) (changes []hubapi.AppImageChange, err error) {
+func (s *Service) imageChanges(ctx context.Context, of *assignment.Rollout) (changes []hubapi.AppImageChange, err error) {
 	read, images := s.Catalog.BundlesReader(ctx), s.Images.Reader()
 	before, err := read(of.Previous)
 	if err != nil {

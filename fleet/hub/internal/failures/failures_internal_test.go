@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/failurelog"
 )
 
@@ -29,15 +29,15 @@ func TestGroup(t *testing.T) {
 		{"hooks", "hook Job/shop/db-setup failed", "hook Job/shop/db-clean failed", 2},
 		{"tags", "image pos:1.4 cannot be pulled", "image pos:1.5 cannot be pulled", 2},
 	} {
-		got := group([]history.Failure{{Site: "oslo", App: "pos", Message: row.a}, {Site: "bergen", App: "pos", Message: row.b}}, func(string) bool { return true })
+		got := group([]assignment.Failure{{Site: "oslo", App: "pos", Message: row.a}, {Site: "bergen", App: "pos", Message: row.b}}, func(string) bool { return true })
 		if len(got) != row.groups {
 			t.Errorf("%s: %+v", row.name, got)
 		}
 	}
-	one := func(site, app string) history.Failure {
-		return history.Failure{Site: site, App: app, Message: "gave up after 5m0s", Before: []string{"db:9", "pos:1"}, After: []string{"db:9", "pos:2"}}
+	one := func(site, app string) assignment.Failure {
+		return assignment.Failure{Site: site, App: app, Message: "gave up after 5m0s", Before: []string{"db:9", "pos:1"}, After: []string{"db:9", "pos:2"}}
 	}
-	got := group([]history.Failure{one("a", "menu"), one("a", "pos"), one("b", "pos")}, func(site string) bool { return site == "b" })
+	got := group([]assignment.Failure{one("a", "menu"), one("a", "pos"), one("b", "pos")}, func(site string) bool { return site == "b" })
 	if g := got[0]; len(got) != 2 || fmt.Sprint(g.App, " ", g.Sites[0].Name, " ", g.Cause, " ", g.Images) != "pos b gave up after 5m0s {[pos:1] [pos:2] [db:9]}" {
 		t.Errorf("the largest group first, with its connected site first: %+v", got)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/dashboard"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
@@ -17,7 +17,7 @@ import (
 var figure = regexp.MustCompile(`\b\d+(\.\d+)?(e[+-]?\d+)?`)
 
 // causeOf returns what is equal for messages that mean the same.
-func causeOf(f *history.Failure) string {
+func causeOf(f *assignment.Failure) string {
 	text := statustext.Parse(f.Message)
 	message := text.Reason
 	if text.Metrics() == wire.MetricsBreached {
@@ -27,12 +27,12 @@ func causeOf(f *history.Failure) string {
 }
 
 // group sorts failures by app and cause. Sites that are connected come first, because only they can send a log.
-func group(all []history.Failure, connected func(site string) bool) []hubapi.FailureGroup {
+func group(all []assignment.Failure, connected func(site string) bool) []hubapi.FailureGroup {
 	type key struct {
 		app, cause string
 		undo       bool
 	}
-	byCause := map[key][]history.Failure{}
+	byCause := map[key][]assignment.Failure{}
 	for _, f := range all {
 		k := key{f.App, causeOf(&f), f.Undo}
 		byCause[k] = append(byCause[k], f)
@@ -40,10 +40,10 @@ func group(all []history.Failure, connected func(site string) bool) []hubapi.Fai
 	groups := make([]hubapi.FailureGroup, 0, len(byCause))
 	for k, members := range byCause {
 		g := hubapi.FailureGroup{App: k.app, Cause: k.cause, Undo: k.undo}
-		if !slices.ContainsFunc(members, func(f history.Failure) bool { return f.Message != members[0].Message }) {
+		if !slices.ContainsFunc(members, func(f assignment.Failure) bool { return f.Message != members[0].Message }) {
 			g.Cause = members[0].Message
 		}
-		slices.SortFunc(members, func(a, b history.Failure) int { return cmp.Compare(a.Site, b.Site) })
+		slices.SortFunc(members, func(a, b assignment.Failure) int { return cmp.Compare(a.Site, b.Site) })
 		var before, after []string
 		var offline []hubapi.FailedSite
 		for _, f := range members {

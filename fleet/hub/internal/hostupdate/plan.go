@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/fleet/internal/sitefacts"
@@ -43,7 +43,7 @@ type decision struct {
 
 // plan does no I/O and reads no clock.
 func plan(u *api.HostUpdate, m *membership, f *fleetView) (d decision) {
-	policy := history.PolicyOf(m.Strategy, "")
+	policy := assignment.PolicyOf(m.Strategy, "")
 	policy.Hold, policy.Promote, policy.Deadline = u.Spec.Hold, u.Spec.Promote, stuckAfter
 	sites := make([]rollout.Site, len(m.Members))
 	for i, one := range m.Members {
@@ -65,7 +65,7 @@ func plan(u *api.HostUpdate, m *membership, f *fleetView) (d decision) {
 			d.status.Sites = append(d.status.Sites, line)
 		}
 	}
-	actions := rollout.Plan(policy, history.PlannerStatus(u.Status.Rollout), sites, f.Now)
+	actions := rollout.Plan(policy, assignment.PlannerStatus(u.Status.Rollout), sites, f.Now)
 	for _, i := range actions.Tell {
 		if sites[i].Reachable {
 			d.ordered = append(d.ordered, m.Members[i].Site)
@@ -74,7 +74,7 @@ func plan(u *api.HostUpdate, m *membership, f *fleetView) (d decision) {
 	if d.halt = actions.Hold; d.halt || u.Spec.Hold {
 		d.ordered = nil
 	}
-	d.status.Rollout = (&history.Rollout{Policy: policy, Status: actions.Status}).APIStatus()
+	d.status.Rollout = (&assignment.Rollout{Policy: policy, Status: actions.Status}).APIStatus()
 	d.status.Rollout.Message = message(d.status)
 	last := []string{hosts.Postponed, hostorder.Skipped, hosts.Updating, hosts.Failed}
 	slices.SortStableFunc(d.status.Sites, func(a, b api.HostUpdateSite) int { return slices.Index(last, b.State) - slices.Index(last, a.State) })

@@ -15,7 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -102,7 +102,7 @@ func (f Fleet) pendingSecrets(ctx context.Context, newRing *secrets.Keyring) (al
 	if err != nil || release == nil {
 		return nil, err
 	}
-	bundles := history.BundlesOf(release)
+	bundles := assignment.BundlesOf(release)
 	for _, app := range slices.Sorted(maps.Keys(bundles)) {
 		var stale []string
 		var team string

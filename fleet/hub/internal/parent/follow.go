@@ -15,7 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/loop"
@@ -137,7 +137,7 @@ func (f *follower) take(ctx context.Context, report *regionapi.Report) error {
 	if report.State != nil {
 		last.State = *report.State
 		// A hub that was restored, or has taken on a hub with a history, must number its next release above the region's.
-		if number, ok := history.ReleaseNumber(last.State.Release.Name); ok && number < 1e6 && (report.First || last.State.Release != before.State.Release) {
+		if number, ok := assignment.ReleaseNumber(last.State.Release.Name); ok && number < 1e6 && (report.First || last.State.Release != before.State.Release) {
 			if err := f.cfg.Sites.SkipReleases(ctx, number); err != nil {
 				return err
 			}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
@@ -29,7 +29,7 @@ func (p plan) addHalts(all releases, r *region) {
 }
 
 // halts reports whether a region's halted or undone rollout must stop o. own is the region's release.
-func (all releases) halts(o *history.Rollout, own string, one *regionapi.Rollout) bool {
+func (all releases) halts(o *assignment.Rollout, own string, one *regionapi.Rollout) bool {
 	scope := all.scope(o, o.Apps)
 	switch {
 	case one.StoppedBy == regionapi.ByParent:
@@ -42,13 +42,13 @@ func (all releases) halts(o *history.Rollout, own string, one *regionapi.Rollout
 	}
 	// A newer rollout of the same apps may bring the same content, unless it was pushed or resumed in view of the halt.
 	return o.SteeredBy == "" && slices.ContainsFunc(one.Apps, func(app string) bool {
-		return o.Covers(app) && o.Change.Apps[app].Stop != history.Halted
+		return o.Covers(app) && o.Change.Apps[app].Stop != assignment.Halted
 	})
 }
 
 // failedAppsIn lists the apps for which a region has stopped its part of o. An undo, and a halt in a region before 0.5,
 // are about all apps.
-func failedAppsIn(all releases, o *history.Rollout, r *region) (apps []string) {
+func failedAppsIn(all releases, o *assignment.Rollout, r *region) (apps []string) {
 	for i := range r.State.Rollouts {
 		switch one := &r.State.Rollouts[i]; {
 		case one.State != api.RolloutHalted && one.State != api.RolloutUndone, !all.scope(o, o.Apps).Covers(one):

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
 
@@ -56,7 +56,7 @@ func (p *Parent) admitUndo(ctx context.Context, o *api.Rollout, was string) erro
 		if !ok {
 			return errStarting
 		}
-		if undoTakesOthers(history.FromObjects(rollouts), o, &r.State) {
+		if undoTakesOthers(assignment.FromObjects(rollouts), o, &r.State) {
 			return fmt.Errorf("region %s cannot undo these apps apart from others: upgrade its hub, or push a revert", r.Name)
 		}
 	}
@@ -65,13 +65,13 @@ func (p *Parent) admitUndo(ctx context.Context, o *api.Rollout, was string) erro
 
 // undoTakesOthers is about a region before 0.5, which joins the changes that it gets together, and folds every finished
 // one into the catch-all of its newest release.
-func undoTakesOthers(h *history.History, o *api.Rollout, state *regionapi.State) bool {
-	has, scope := state.Release.Name, regionapi.Scope{Apps: history.OwnApps(o)}
+func undoTakesOthers(ledger *assignment.Ledger, o *api.Rollout, state *regionapi.State) bool {
+	has, scope := state.Release.Name, regionapi.Scope{Apps: assignment.RemainingApps(o)}
 	if has <= o.Spec.Undo {
 		return false
 	}
 	isOther := func(app string) bool { return !slices.Contains(scope.Apps, app) }
-	othersChanged := slices.ContainsFunc(h.Rollouts, func(r *history.Rollout) bool {
+	othersChanged := slices.ContainsFunc(ledger.Rollouts, func(r *assignment.Rollout) bool {
 		return o.Spec.Undo < r.Spec.Release && r.Spec.Release < has && slices.ContainsFunc(r.ChangedApps(), isOther)
 	})
 	return has > o.Spec.Release || slices.ContainsFunc(state.Rollouts, func(one regionapi.Rollout) bool {

@@ -4,12 +4,12 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
 
 // hasTurn is also true for a rollout that was done before the region joined.
-func hasTurn(r *region, o *history.Rollout) bool { return r.Turns[o.Name] != 0 || o.Approves() }
+func hasTurn(r *region, o *assignment.Rollout) bool { return r.Turns[o.Name] != 0 || o.Approves() }
 
 // orderFor returns a region's order, without images and hosts.
 func orderFor(all releases, r *region) *regionapi.Order {
@@ -27,7 +27,7 @@ func orderFor(all releases, r *region) *regionapi.Order {
 // targetFor returns the newest release in which some rollout has its turn in a region. The region must not skip content
 // that it is still to get: that of a rollout whose successor is queued.
 func targetFor(all releases, r *region, own string) (target string) {
-	i := slices.IndexFunc(all.Rollouts, func(o *history.Rollout) bool { return hasTurn(r, o) })
+	i := slices.IndexFunc(all.Rollouts, func(o *assignment.Rollout) bool { return hasTurn(r, o) })
 	if i < 0 {
 		return ""
 	}
@@ -42,8 +42,8 @@ func targetFor(all releases, r *region, own string) (target string) {
 	}
 	for _, o := range all.Active {
 		for _, app := range o.Apps {
-			if owner := all.Owner(app); o.Queued() && owner != nil && own < owner.Spec.Release {
-				target = min(target, owner.TargetOf(app))
+			if current := all.CurrentRollout(app); o.Queued() && current != nil && own < current.Spec.Release {
+				target = min(target, current.TargetOf(app))
 			}
 		}
 	}
@@ -101,9 +101,9 @@ func appendStop(stops []regionapi.Stop, stop regionapi.Stop) []regionapi.Stop {
 }
 
 // undoOf completes a stop for an undone rollout. An adopted one names its target, as it did before the upgrade.
-func undoOf(all releases, o *history.Rollout, stop regionapi.Stop) regionapi.Stop {
+func undoOf(all releases, o *assignment.Rollout, stop regionapi.Stop) regionapi.Stop {
 	stop.Kind, stop.To = regionapi.Undo, all.release(o.Spec.Undo)
-	stop.Default = o.Spec.Undo == "" || (o.Spec.Undo == o.UndoTarget && o.Change.Adopted == nil)
+	stop.Default = o.Spec.Undo == "" || (o.Spec.Undo == o.UndoTarget && o.Change.Converted == nil)
 	return stop
 }
 
@@ -111,7 +111,7 @@ func undoOf(all releases, o *history.Rollout, stop regionapi.Stop) regionapi.Sto
 //
 // A rollout of a later release counts too. A region may be far behind, and a user who stops the newest rollout of an app
 // means to stop whatever of that app is on its way.
-func stopOf(all releases, r *region, o *history.Rollout, release string) regionapi.Stop {
+func stopOf(all releases, r *region, o *assignment.Rollout, release string) regionapi.Stop {
 	stop := regionapi.Stop{Scope: all.scope(o, o.Apps), Reason: reasonOf(o)}
 	behind := release < o.Spec.Release
 	switch {
@@ -133,23 +133,23 @@ func stopOf(all releases, r *region, o *history.Rollout, release string) regiona
 	return stop
 }
 
-func reasonToWait(o *history.Rollout) string {
+func reasonToWait(o *assignment.Rollout) string {
 	if o.Queued() {
 		return "queued at the parent"
 	}
-	return history.ReasonAwaitsTurn
+	return assignment.ReasonAwaitsTurn
 }
 
 // stopOfReplaced keeps back the content of an app that o has lost at the parent, until a region has replaced the app
 // too. It returns the zero Stop if the content may go on.
-func stopOfReplaced(all releases, r *region, o *history.Rollout, app string) regionapi.Stop {
+func stopOfReplaced(all releases, r *region, o *assignment.Rollout, app string) regionapi.Stop {
 	how := all.StopOf(o, app)
 	// Once o has lost the app, neither a turn of its other apps nor their approval is evidence for this one.
 	if how == "" && ((len(o.Apps) == 0 && hasTurn(r, o)) || all.IsApproved(o.Spec.Release, app)) {
 		return regionapi.Stop{}
 	}
 	stop := regionapi.Stop{Scope: all.scope(o, []string{app}), Kind: regionapi.Hold, Reason: reasonOf(o)}
-	if how == history.Undone {
+	if how == assignment.Undone {
 		return undoOf(all, o, stop)
 	}
 	if how == "" {
@@ -158,7 +158,7 @@ func stopOfReplaced(all releases, r *region, o *history.Rollout, app string) reg
 	return stop
 }
 
-func reasonOf(o *history.Rollout) string {
+func reasonOf(o *assignment.Rollout) string {
 	text := "the parent has stopped " + o.Name
 	if o.SteeredBy != "" {
 		text = o.SteeredBy + " has stopped " + o.Name + " at the parent"

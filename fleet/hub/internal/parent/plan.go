@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -82,7 +82,7 @@ func forgetTurns(all releases, r *region) {
 }
 
 // advance begins and passes turns, wave by wave. open means that all before the first wave is done.
-func advance(all releases, o *history.Rollout, waves [][]*region, open, isStopped bool) verdict {
+func advance(all releases, o *assignment.Rollout, waves [][]*region, open, isStopped bool) verdict {
 	v := verdict{state: api.RolloutDone, wave: max(len(waves)-1, 0)}
 	for i, regions := range waves {
 		var names []string
@@ -129,7 +129,7 @@ func compareStandings(a, b standing) int {
 	return cmp.Or(rank(a)-rank(b), failures(a.counts)-failures(b.counts), a.counts.Sites-b.counts.Sites)
 }
 
-func standingOf(all releases, o *history.Rollout, r *region) standing {
+func standingOf(all releases, o *assignment.Rollout, r *region) standing {
 	s := standing{state: api.RolloutWaiting, counts: api.SiteCounts{Sites: r.sites, Waiting: r.sites}, stuck: true}
 	release := o.Spec.Release
 	has := all.heldBy(r) >= release || r.State.Release.Commit == all.commitOf(release)

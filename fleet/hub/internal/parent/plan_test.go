@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/rollout"
 )
@@ -26,9 +26,9 @@ func newWorld(t *testing.T) *world {
 	var rollouts []*api.Rollout
 	for _, name := range []string{older, newer} {
 		o := &api.Rollout{Spec: api.RolloutSpec{Release: name}}
-		o.Name, o.Labels = name, map[string]string{history.LabelRelease: name}
-		change := history.FromObjects(rollouts).TakeOver(history.Change{}, []string{"till"})
-		o.Annotations = map[string]string{history.AnnotationChange: change.Encode()}
+		o.Name, o.Labels = name, map[string]string{assignment.LabelRelease: name}
+		change := assignment.FromObjects(rollouts).TakeOver(assignment.Change{}, []string{"till"})
+		o.Annotations = map[string]string{assignment.AnnotationChange: change.Encode()}
 		rollouts = append(rollouts, o)
 		rollouts[0].Status.State = api.RolloutDone
 	}
@@ -129,7 +129,7 @@ func TestALateHaltInARegionHaltsAFinishedRollout(t *testing.T) {
 func TestOnlyAUserForgivesARegionsFailures(t *testing.T) {
 	for user, holds := range map[string]int{"": 1, "ann": 0} {
 		w := newWorld(t)
-		w.rollout.Annotations[history.AnnotationSteeredBy] = user
+		w.rollout.Annotations[assignment.AnnotationSteeredBy] = user
 		report(w.east, newer, regionapi.Rollout{State: api.RolloutHalted, StoppedBy: regionapi.ByParent, FailedApps: []string{"till"}})
 		if got := decide(w.all(), w.regions, nil).holds; len(got) != holds {
 			t.Errorf("resumed by %q: %v", user, got)

@@ -4,18 +4,18 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 )
 
-// releases is the parent's history, with the commits by which regions know its releases.
+// releases is the parent's ledger, with the commits by which regions know its releases.
 type releases struct {
-	*history.History
+	*assignment.Ledger
 	commitOf func(release string) string
 }
 
 func releasesOf(rollouts []*api.Rollout, commitOf func(release string) string) releases {
-	return releases{history.FromObjects(rollouts), commitOf}
+	return releases{assignment.FromObjects(rollouts), commitOf}
 }
 
 func (all releases) release(name string) regionapi.Release {
@@ -41,7 +41,7 @@ func (all releases) heldBy(r *region) string {
 
 // scope selects a region's rollouts that bring the same content of some apps as o. An empty rollout stands for all
 // that no other rollout of the parent has.
-func (all releases) scope(o *history.Rollout, apps []string) regionapi.Scope {
+func (all releases) scope(o *assignment.Rollout, apps []string) regionapi.Scope {
 	s := regionapi.Scope{Apps: apps, From: o.Spec.Release}
 	if len(apps) == 0 {
 		for _, other := range all.Active {
@@ -57,7 +57,7 @@ func (all releases) scope(o *history.Rollout, apps []string) regionapi.Scope {
 			s.Before = later.Spec.Release
 		}
 	}
-	if o.Change.Adopted != nil {
+	if o.Change.Converted != nil {
 		s.From, s.After = "", map[string]string{}
 		for _, app := range apps {
 			s.After[app] = all.BaselineOf(o, app)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/rollout"
@@ -29,7 +29,7 @@ func (p *Parent) reconcile(ctx context.Context) error {
 		rollouts = nil // a hub without regions must not pay for them
 	}
 	all := releasesOf(rollouts, func(name string) string { return p.cfg.Catalog.Get(name).Commit })
-	if len(all.Unadopted()) > 0 || (all.Newest() != "" && all.commitOf(all.Newest()) == "") {
+	if len(all.Unconverted()) > 0 || (all.Newest() != "" && all.commitOf(all.Newest()) == "") {
 		return nil // the hub is starting, and an order without its stops would lift them
 	}
 	stored := make([]map[string]turn, len(regions))
@@ -132,7 +132,7 @@ func (p *Parent) verdictOn(ctx context.Context, name string) (v verdict, ok bool
 }
 
 // Extend implements rolloutctl.Regions.
-func (p *Parent) Extend(ctx context.Context, r *history.Rollout, step *history.Step) error {
+func (p *Parent) Extend(ctx context.Context, r *assignment.Rollout, step *assignment.Step) error {
 	v, ok, err := p.verdictOn(ctx, r.Name)
 	if !ok || err != nil {
 		return err
@@ -146,14 +146,14 @@ func (p *Parent) Extend(ctx context.Context, r *history.Rollout, step *history.S
 		ownDone = p.ownDone[r.Name]
 	})
 	extend(r, st, v, ownDone)
-	if st.State == rollout.Halted { // history ends the halt once these apps are replaced
+	if st.State == rollout.Halted { // package assignment ends the halt once these apps are replaced
 		step.FailedApps = slices.Compact(slices.Sorted(slices.Values(slices.Concat(step.FailedApps, v.failedApps))))
 	}
 	return nil
 }
 
 // extend turns the status of a rollout at the hub's own sites into that of the whole fleet.
-func extend(r *history.Rollout, st *rollout.Status, v verdict, ownDone bool) {
+func extend(r *assignment.Rollout, st *rollout.Status, v verdict, ownDone bool) {
 	own := st.Totals
 	t := api.SiteCounts{Sites: own.Sites, Healthy: own.Healthy, Changing: own.Changing + own.Waiting, Failed: own.Failed + own.RolledBack, Unreachable: own.Unreachable}
 	for _, w := range v.waves {

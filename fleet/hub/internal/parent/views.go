@@ -15,7 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
@@ -53,7 +53,7 @@ func (p *Parent) problems(r *region) (all []string) {
 		all = append(all, "refuses "+r.State.Refused+": "+r.State.Refusal)
 	}
 	newest := p.cfg.Catalog.Get(p.cfg.Catalog.Newest())
-	if number, _ := history.ReleaseNumber(r.State.Release.Name); number > 0 && number >= newest.Number && r.State.Release.Commit != newest.Commit {
+	if number, _ := assignment.ReleaseNumber(r.State.Release.Name); number > 0 && number >= newest.Number && r.State.Release.Commit != newest.Commit {
 		all = append(all, "has a release "+r.State.Release.Name+" that this hub does not know, and follows from the next push")
 	}
 	if len(r.conflicts) > 0 {

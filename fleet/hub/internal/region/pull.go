@@ -8,7 +8,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/prose"
@@ -63,10 +63,10 @@ func explain(err error) string {
 
 // follow makes the ordered release, under the parent's name for it.
 func (r *Region) follow(ctx context.Context, order *regionapi.Order) error {
-	if r.cfg.History().Loading { // so is the catalog
+	if r.cfg.Ledger().Loading { // so is the catalog
 		return errStarting
 	}
-	number, ok := history.ReleaseNumber(order.Release.Name)
+	number, ok := assignment.ReleaseNumber(order.Release.Name)
 	newest := r.cfg.Catalog.Get(r.cfg.Catalog.Newest())
 	// A parent that was restored from a backup orders old releases, and must not take the sites back to them.
 	if !ok || number <= newest.Number || order.Release.Commit == newest.Commit {
@@ -99,15 +99,15 @@ func (r *Region) queueLags(order *regionapi.Order) bool {
 	if err != nil || !known {
 		return false
 	}
-	h := r.cfg.History()
+	ledger := r.cfg.Ledger()
 	for _, one := range rollouts {
-		queued := h.Find(one.Name)
+		queued := ledger.Find(one.Name)
 		if queued == nil || !queued.Queued() || len(queued.Apps) == 0 {
 			continue
 		}
-		o, owner := steer(one.object, &one.Rollout, s, release.Name, r.has), h.Owner(queued.Apps[0])
-		awaitsTurn := o.Annotations[annotationStop] == string(regionapi.Wait) && o.Spec.Reason == history.ReasonAwaitsTurn
-		if (awaitsTurn || !stopped(o)) && (owner == nil || owner.Approves()) {
+		o, current := steer(one.object, &one.Rollout, s, release.Name, r.has), ledger.CurrentRollout(queued.Apps[0])
+		awaitsTurn := o.Annotations[annotationStop] == string(regionapi.Wait) && o.Spec.Reason == assignment.ReasonAwaitsTurn
+		if (awaitsTurn || !stopped(o)) && (current == nil || current.Approves()) {
 			return true
 		}
 	}

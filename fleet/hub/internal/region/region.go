@@ -17,8 +17,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/internal/alert"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hub/regionlink"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
@@ -70,7 +70,7 @@ type Config struct {
 	Sites   *sites.Store
 	Objects *objects.Client
 	Catalog *catalog.Catalog
-	History func() *history.History
+	Ledger  func() *assignment.Ledger
 	// Rollouts returns the cached rollouts; ok is false until they have been read.
 	Rollouts func() (all []*api.Rollout, ok bool)
 	// Pull fetches a commit from the parent, checks it and releases it.

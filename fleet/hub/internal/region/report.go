@@ -33,7 +33,7 @@ type slowFacts struct {
 	findings []byte
 }
 
-// activeRollout is one of history.History.Active.
+// activeRollout is one of assignment.Ledger.Active.
 type activeRollout struct {
 	object *api.Rollout
 	regionapi.Rollout
@@ -41,20 +41,20 @@ type activeRollout struct {
 
 // active returns the newest release that has rollouts, and the active rollouts. It returns none while the cache lacks one.
 func (r *Region) active() (regionapi.Release, []activeRollout, error) {
-	h := r.cfg.History()
+	ledger := r.cfg.Ledger()
 	cached, ok := r.cfg.Rollouts()
-	if h.Loading || !ok {
+	if ledger.Loading || !ok {
 		return regionapi.Release{}, nil, errStarting
 	}
-	release := regionapi.Release{Name: h.Newest(), Commit: r.cfg.Catalog.Get(h.Newest()).Commit}
+	release := regionapi.Release{Name: ledger.Newest(), Commit: r.cfg.Catalog.Get(ledger.Newest()).Commit}
 	var all []activeRollout
-	for _, one := range h.Active {
+	for _, one := range ledger.Active {
 		i := slices.IndexFunc(cached, func(o *api.Rollout) bool { return o.Name == one.Name })
 		if i < 0 {
 			return release, nil, nil
 		}
 		apps := one.Apps
-		if one.Change.Adopted != nil && one.IsMain() {
+		if one.Change.Converted != nil && one.IsMain() {
 			// An undone catch-all is adopted with all apps. The parent would wait for it in the rollouts of every app.
 			apps = slices.DeleteFunc(slices.Clone(apps), func(app string) bool { return !one.Changed[app] })
 			if len(apps) == 0 && one.Spec.Release != release.Name {

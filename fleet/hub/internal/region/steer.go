@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
@@ -22,7 +22,7 @@ import (
 
 // The annotations say what the parent has set on a rollout, because the parent lifts only that.
 const (
-	annotationStop     = history.AnnotationParentStop
+	annotationStop     = assignment.AnnotationParentStop
 	annotationOverride = "fleet.atoll.dev/parent-override"
 	// annotationStopAt is the newest release for which a parent before 0.5 has ordered the hold or the undo.
 	annotationStopAt = "fleet.atoll.dev/parent-stop-at"
@@ -35,7 +35,7 @@ const steerEvery = time.Second
 func stopped(o *api.Rollout) bool { return o.Spec.Hold || o.Spec.Undo != "" }
 
 func repeatsStop(o *api.Rollout) bool {
-	return o.Generation <= 1 && o.Annotations[history.AnnotationRepeats] != ""
+	return o.Generation <= 1 && o.Annotations[assignment.AnnotationRepeats] != ""
 }
 
 // stoppedBefore reports whether a parent before 0.5 has stopped a rollout, and has not repeated that for a release. Such
@@ -94,7 +94,7 @@ func steer(before *api.Rollout, r *regionapi.Rollout, s regionapi.Steering, rele
 		o.Annotations = map[string]string{}
 	}
 	stop, was := strongest(s, r), regionapi.StopKind(o.Annotations[annotationStop])
-	if was == regionapi.Wait && (o.Annotations[history.AnnotationSteeredBy] != "" || r.State == api.RolloutHalted) {
+	if was == regionapi.Wait && (o.Annotations[assignment.AnnotationSteeredBy] != "" || r.State == api.RolloutHalted) {
 		was = "" // the rollout is stopped here too, and the region's turn must not lift that
 	}
 	resumed := !slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Resumed, app) })

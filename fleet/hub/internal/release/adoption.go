@@ -13,9 +13,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -43,23 +43,23 @@ func (p *Publisher) serveAdoption(w http.ResponseWriter, r *http.Request, name s
 
 // adoption renders what a site would be assigned now. During a rollout that is not the newest release.
 func (p *Publisher) adoption(ctx context.Context, site *api.Site) (out hubapi.Adoption, err error) {
-	h := p.cfg.Controller.History()
-	assignment := h.Approved()
+	ledger := p.cfg.Controller.Ledger()
+	assigned := ledger.Approved()
 	err = p.cfg.Sites.VisitSeats(ctx, map[string]bool{site.Name: true}, func(s *sites.Seat) {
 		if s.Pin == "" && s.Phase != api.PhaseConnected && s.Phase != api.PhaseAway {
 			return // a new agent's first hello takes the site's assignment back
 		}
-		if a, ok := h.Reassign(s, p.cfg.Catalog.Has(s.Pin), assignment, time.Now()); ok {
-			assignment = a
+		if a, ok := ledger.Reassign(s, p.cfg.Catalog.Has(s.Pin), assigned, time.Now()); ok {
+			assigned = a
 		}
 	})
 	if err != nil {
 		return out, err
 	}
-	if assignment.Release == "" { // the first rollout has not ended
-		assignment = history.Assignment{Release: p.Newest()}
+	if assigned.Release == "" { // the first rollout has not ended
+		assigned = assignment.Assignment{Release: p.Newest()}
 	}
-	for _, release := range assignment.Releases() {
+	for _, release := range assigned.Releases() {
 		if !p.cfg.Catalog.Has(release) {
 			continue
 		}
@@ -74,7 +74,7 @@ func (p *Publisher) adoption(ctx context.Context, site *api.Site) (out hubapi.Ad
 		if err != nil {
 			return out, err
 		}
-		out.Apps = append(out.Apps, slices.DeleteFunc(apps, func(a hubapi.AdoptedApp) bool { return assignment.ReleaseOf(a.Name) != release })...)
+		out.Apps = append(out.Apps, slices.DeleteFunc(apps, func(a hubapi.AdoptedApp) bool { return assigned.ReleaseOf(a.Name) != release })...)
 	}
 	slices.SortFunc(out.Apps, func(a, b hubapi.AdoptedApp) int { return strings.Compare(a.Name, b.Name) })
 	return out, nil

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/internal/skew"
@@ -216,7 +216,7 @@ func (p *Publisher) running(ctx context.Context) (func(site, app string) render.
 	bySite := map[string]*sites.Seat{}
 	var last *sites.Seat
 	err := p.cfg.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
-		if !history.Eligible(s) {
+		if !assignment.Eligible(s) {
 			return // a push does not reach the site
 		}
 		// Nearly all reports only confirm the assignment, and a large fleet has too many to keep.

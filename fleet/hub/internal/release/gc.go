@@ -7,7 +7,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/internal/loop"
 )
 
@@ -44,7 +44,7 @@ func (p *Publisher) RunGC(ctx context.Context, ready func()) error {
 		if removed > 0 {
 			p.cfg.Log.Info("bundles that nobody needs are gone", "removed", removed)
 		}
-		removed, err = p.CollectFetched(ctx, time.Now(), history.KeepReleases)
+		removed, err = p.CollectFetched(ctx, time.Now(), assignment.KeepReleases)
 		if err != nil && ctx.Err() == nil {
 			p.cfg.Log.Warn("unused charts and archives stay for now", "err", err)
 		}
@@ -86,7 +86,7 @@ func (p *Publisher) CollectBundles(ctx context.Context, now time.Time) (removed 
 func (p *Publisher) recentBundles(ctx context.Context) (map[wire.Digest]bool, error) {
 	recent := map[wire.Digest]bool{}
 	read := p.cfg.Catalog.BundlesReader(ctx)
-	for _, r := range p.cfg.Controller.History().Active { // however old, these can be resumed or undone
+	for _, r := range p.cfg.Controller.Ledger().Active { // however old, these can be resumed or undone
 		for _, app := range r.Apps {
 			for _, release := range []string{r.Spec.Release, r.Change.Apps[app].UndoTo} {
 				bundles, err := read(release)
@@ -104,7 +104,7 @@ func (p *Publisher) recentBundles(ctx context.Context) (map[wire.Digest]bool, er
 		if err != nil {
 			return nil, err
 		}
-		for _, digests := range history.BundlesOf(rel) {
+		for _, digests := range assignment.BundlesOf(rel) {
 			for _, digest := range digests {
 				recent[wire.Digest(digest)] = true
 			}

@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -61,16 +61,16 @@ func (p *Publisher) CollectFetched(ctx context.Context, now time.Time, newest in
 
 // releasesInUse returns the releases that a site has, or would get by enrolling or by an undo.
 func (p *Publisher) releasesInUse(ctx context.Context) (map[string]bool, error) {
-	h := p.cfg.Controller.History()
-	if !p.loaded.Load() || h.Loading {
+	ledger := p.cfg.Controller.Ledger()
+	if !p.loaded.Load() || ledger.Loading {
 		return nil, errors.New("this replica has not loaded the releases")
 	}
-	inUse := h.Needed()
-	for _, r := range h.Active {
+	inUse := ledger.Needed()
+	for _, r := range ledger.Active {
 		inUse[r.Previous], inUse[r.UndoTarget] = true, true
 	}
 	err := p.cfg.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
-		for _, name := range append(history.AssignmentOf(s).Releases(), s.Pin, s.Current) {
+		for _, name := range append(assignment.AssignmentOf(s).Releases(), s.Pin, s.Current) {
 			inUse[name] = true
 		}
 	})

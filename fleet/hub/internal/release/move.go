@@ -10,8 +10,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/residency"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -33,11 +33,11 @@ func (p *Publisher) ReleaseOf(commit string) string {
 // WouldAssign renders what AssignAsNew would give a site, which need not exist. Errors: sites.ErrNotFound, if no release
 // is approved.
 func (p *Publisher) WouldAssign(ctx context.Context, site *api.Site) (apps []wire.App, bundles map[wire.Digest][]byte, err error) {
-	assignment := p.cfg.Controller.History().Approved()
+	assigned := p.cfg.Controller.Ledger().Approved()
 	if p.cfg.Catalog.Has(site.Spec.Pin) {
-		assignment = history.Assignment{Release: site.Spec.Pin}
+		assigned = assignment.Assignment{Release: site.Spec.Pin}
 	}
-	if !p.cfg.Catalog.Has(assignment.Release) {
+	if !p.cfg.Catalog.Has(assigned.Release) {
 		return nil, nil, sites.ErrNotFound
 	}
 	rules, err := residency.Read(ctx, p.cfg.Sites)
@@ -45,7 +45,7 @@ func (p *Publisher) WouldAssign(ctx context.Context, site *api.Site) (apps []wir
 		return nil, nil, err
 	}
 	bundles = map[wire.Digest][]byte{}
-	for _, release := range slices.Compact(slices.Sorted(slices.Values(assignment.Releases()))) {
+	for _, release := range slices.Compact(slices.Sorted(slices.Values(assigned.Releases()))) {
 		if !p.cfg.Catalog.Has(release) {
 			continue
 		}
@@ -57,7 +57,7 @@ func (p *Publisher) WouldAssign(ctx context.Context, site *api.Site) (apps []wir
 			return nil, nil, fmt.Errorf("render %s: %w", release, err)
 		}
 		for _, a := range rendered.Sites[site.Name] {
-			if assignment.ReleaseOf(a.App) == release && rules.Permits(a.App, site.Labels) {
+			if assigned.ReleaseOf(a.App) == release && rules.Permits(a.App, site.Labels) {
 				apps = append(apps, wire.App{Name: a.App, Bundle: a.Digest, Size: a.Size, Variables: a.Variables, Unfit: wire.OneLine(a.Unfit)})
 				bundles[a.Digest] = rendered.Bundles[a.Digest]
 			}
@@ -71,15 +71,15 @@ func (p *Publisher) WouldAssign(ctx context.Context, site *api.Site) (apps []wir
 func (p *Publisher) AssignAsNew(ctx context.Context, site string) error {
 	tx := p.cfg.Desired.Lock()
 	defer tx.Unlock()
-	h, only := p.cfg.Controller.History(), map[string]bool{site: true}
-	if err := tx.Reassign(ctx, only, h); err != nil { // drops what was rendered for earlier labels and variables
+	ledger, only := p.cfg.Controller.Ledger(), map[string]bool{site: true}
+	if err := tx.Reassign(ctx, only, ledger); err != nil { // drops what was rendered for earlier labels and variables
 		return err
 	}
-	assignments := map[string]history.Assignment{}
+	assignments := map[string]assignment.Assignment{}
 	err := p.cfg.Sites.VisitSeats(ctx, only, func(s *sites.Seat) {
 		fresh := *s
 		fresh.Release, fresh.Apart, fresh.Suspend = "", nil, false
-		if a, ok := h.Reassign(&fresh, p.cfg.Catalog.Has(s.Pin), h.Approved(), time.Now()); ok {
+		if a, ok := ledger.Reassign(&fresh, p.cfg.Catalog.Has(s.Pin), ledger.Approved(), time.Now()); ok {
 			assignments[site] = a
 		}
 	})

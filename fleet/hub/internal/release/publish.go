@@ -11,9 +11,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/desired"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/hub/internal/residency"
@@ -187,7 +187,7 @@ func (p *Publisher) create(ctx context.Context, rel *api.Release, cohorts cohort
 		if err != nil {
 			return err
 		}
-		rel.Name, rel.Spec.Number = history.ReleaseName(number), number
+		rel.Name, rel.Spec.Number = assignment.ReleaseName(number), number
 		if err := p.cfg.Catalog.RecordCohorts(ctx, rel.Name, cohorts); err != nil {
 			return err
 		}

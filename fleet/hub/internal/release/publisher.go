@@ -17,10 +17,10 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/desired"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
@@ -54,8 +54,8 @@ type Repositories interface {
 type Controller interface {
 	// Reload is called when a release has new rollouts.
 	Reload()
-	// History returns a snapshot.
-	History() *history.History
+	// Ledger returns a snapshot.
+	Ledger() *assignment.Ledger
 }
 
 // Config is what a Publisher needs.
@@ -236,7 +236,7 @@ func (p *Publisher) reconcile(ctx context.Context) error {
 		}
 		// New and edited sites do not wait for the commit; they get the releases that exist.
 	}
-	err = errors.Join(p.ensureRollouts(ctx, tx), tx.Reassign(ctx, changed, p.cfg.Controller.History()))
+	err = errors.Join(p.ensureRollouts(ctx, tx), tx.Reassign(ctx, changed, p.cfg.Controller.Ledger()))
 	if err == nil && unreleased == nil {
 		err = p.ensureApps(ctx)
 	}

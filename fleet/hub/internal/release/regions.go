@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -91,7 +91,7 @@ func (p *Publisher) noteRegions(ctx context.Context, out io.Writer) error {
 	return err
 }
 
-func (p *Publisher) createRollout(ctx context.Context, o *api.Rollout, members history.Membership) error {
+func (p *Publisher) createRollout(ctx context.Context, o *api.Rollout, members assignment.Membership) error {
 	if prepare := p.cfg.Regions.Prepare; prepare != nil {
 		prepare(o)
 	}

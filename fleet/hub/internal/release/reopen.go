@@ -25,11 +25,11 @@ func (p server) serveReopen(r *http.Request, who user.Info) (*hubapi.Reopened, e
 }
 
 func (p *Publisher) reopen(ctx context.Context, name string, scope access.Scope) (reopened string, status int, err error) {
-	h, err := p.cfg.Rollouts.History(ctx, p.cfg.Catalog.Before)
+	ledger, err := p.cfg.Rollouts.Ledger(ctx, p.cfg.Catalog.Before)
 	if err != nil {
 		return "", http.StatusInternalServerError, err
 	}
-	r := h.Resolve(name)
+	r := ledger.Resolve(name)
 	switch {
 	case !scope.Everywhere(access.Operate) && (r == nil || scope.TeamRole(r.Team) < access.Operator):
 		return "", http.StatusForbidden, fmt.Errorf("%w: only its team's operators and those of all sites may reopen a rollout", auth.ErrForbidden)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
@@ -44,7 +44,7 @@ func (p *Publisher) checkRestored(ctx context.Context, c *change, fleet *repo.Fl
 	}
 	loss := restoreLoss{team: c.team, own: c.ownApps(fleet), apps: map[string]bool{}}
 	err = p.cfg.Sites.VisitSeats(ctx, ahead, func(s *sites.Seat) {
-		if history.Ahead(s) && history.Eligible(s) && !unblocked(s, src.Spec.UnblockedAt) {
+		if assignment.Ahead(s) && assignment.Eligible(s) && !unblocked(s, src.Spec.UnblockedAt) {
 			loss.add(s)
 		}
 	})

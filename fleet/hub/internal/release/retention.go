@@ -6,13 +6,13 @@ import (
 	"math"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
 const (
 	// MinRetention keeps retention well away from the releases that still have rollouts.
-	MinRetention = 2 * history.KeepReleases
+	MinRetention = 2 * assignment.KeepReleases
 	// deleteAtOnce limits how long a push or a rollout waits for retention.
 	deleteAtOnce = 100
 )
@@ -92,8 +92,8 @@ func (p *Publisher) releasesNeeded(ctx context.Context) (map[string]bool, error)
 	for _, r := range rollouts {
 		needed[r.Spec.Release], needed[r.Spec.Undo] = true, true
 	}
-	maps.Copy(needed, history.New(rollouts, "").Needed())
-	needed[p.cfg.Controller.History().Legacy] = true
+	maps.Copy(needed, assignment.New(rollouts, "").Needed())
+	needed[p.cfg.Controller.Ledger().PreRollout] = true
 	return needed, p.cfg.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
 		for _, jumps := range s.Terms.Jumps {
 			for _, jump := range jumps {

@@ -10,10 +10,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/desired"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
@@ -83,7 +83,7 @@ func (p *Publisher) prepareRollouts(ctx context.Context, tx *desired.Tx, plan *d
 	if err != nil {
 		return err
 	}
-	err = tx.Reassign(ctx, map[string]bool{plan.Site: true}, p.cfg.Controller.History())
+	err = tx.Reassign(ctx, map[string]bool{plan.Site: true}, p.cfg.Controller.Ledger())
 	if err != nil { // an old release that cannot be rendered must not hold up this one
 		p.cfg.Log.Warn("the edit of a site is not applied yet", "site", plan.Site, "err", err)
 		p.SitesChanged(plan.Site)
@@ -116,14 +116,14 @@ func (p *Publisher) ensureRollouts(ctx context.Context, tx *desired.Tx) error {
 
 // plan completes the input with the stored state, and drafts the rollouts.
 func (p *Publisher) plan(ctx context.Context, in draft.Input) (*draft.Plan, error) {
-	h, err := p.cfg.Rollouts.History(ctx, p.cfg.Catalog.Before)
+	ledger, err := p.cfg.Rollouts.Ledger(ctx, p.cfg.Catalog.Before)
 	if err != nil {
 		return nil, err
 	}
 	if in.Windows, err = p.windowsWith(ctx, in.Fleet); err != nil {
 		return nil, err
 	}
-	in.Now, in.History, in.Regions, in.Mirror = time.Now(), h, p.isShared(ctx), p.mirror
+	in.Now, in.Ledger, in.Regions, in.Mirror = time.Now(), ledger, p.isShared(ctx), p.mirror
 	in.State = storedState{ctx: ctx, cfg: &p.cfg, bundles: p.cfg.Catalog.BundlesReader(ctx)}
 	plan, err := draft.Build(in)
 	if err = cmp.Or(err, ctx.Err()); err != nil { // Build takes a cancelled read for an unreadable release
@@ -139,18 +139,18 @@ func (p *Publisher) plan(ctx context.Context, in draft.Input) (*draft.Plan, erro
 type storedState struct {
 	ctx     context.Context
 	cfg     *Config
-	bundles func(release string) (history.Bundles, error)
+	bundles func(release string) (assignment.Bundles, error)
 }
 
 func (s storedState) EachSite(do func(*sites.Seat)) error {
 	return s.cfg.Sites.VisitSeats(s.ctx, nil, do)
 }
 
-func (s storedState) LoadMembers(r *history.Rollout) error {
+func (s storedState) LoadMembers(r *assignment.Rollout) error {
 	return s.cfg.Rollouts.LoadMembers(s.ctx, r)
 }
 
-func (s storedState) Bundles(release string) (history.Bundles, error) { return s.bundles(release) }
+func (s storedState) Bundles(release string) (assignment.Bundles, error) { return s.bundles(release) }
 
 func (s storedState) Definitions(release string) (*draft.Definitions, error) {
 	return s.cfg.Rollouts.Definitions(s.ctx, release)

@@ -184,7 +184,7 @@ func (p *Publisher) writeTeamSource(ctx context.Context, name string, sources []
 // reach sites that lack the guard, and fail there.
 func (p *Publisher) checkGuardApproved(ctx context.Context, name string) error {
 	guard := team.GuardApp(name)
-	rel, err := p.cfg.Objects.Release(ctx, cmp.Or(p.cfg.Controller.History().Approved().ReleaseOf(guard), "none"))
+	rel, err := p.cfg.Objects.Release(ctx, cmp.Or(p.cfg.Controller.Ledger().Approved().ReleaseOf(guard), "none"))
 	if err != nil && !errors.Is(err, sites.ErrNotFound) {
 		return err
 	}

@@ -9,20 +9,20 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// advancer is History.Advance or History.Queue.
-type advancer func(*sites.Seat, *history.Rollout, history.Assignment, history.ContentReader, time.Time) (history.Assignment, bool, error)
+// advancer is Ledger.Advance or Ledger.Queue.
+type advancer func(*sites.Seat, *assignment.Rollout, assignment.Assignment, assignment.ContentReader, time.Time) (assignment.Assignment, bool, error)
 
 // assign gives sites the rollout's release.
-func (c *Controller) assign(ctx context.Context, r *history.Rollout, names []string, advance advancer) error {
+func (c *Controller) assign(ctx context.Context, r *assignment.Rollout, names []string, advance advancer) error {
 	if len(names) == 0 {
 		return nil
 	}
-	approved, contentOf := c.history.Approved(), c.cfg.Catalog.BundlesReader(ctx)
-	assigned, err := c.write(ctx, r, names, func(s *sites.Seat) (history.Assignment, bool, error) {
+	approved, contentOf := c.ledger.Approved(), c.cfg.Catalog.BundlesReader(ctx)
+	assigned, err := c.write(ctx, r, names, func(s *sites.Seat) (assignment.Assignment, bool, error) {
 		return advance(s, r, approved, contentOf, time.Now())
 	})
 	if err != nil {
@@ -30,20 +30,20 @@ func (c *Controller) assign(ctx context.Context, r *history.Rollout, names []str
 	}
 	now := time.Now()
 	for name, a := range assigned {
-		c.sites.Assigned(c.history, name, a, now)
+		c.sites.Assigned(c.ledger, name, a, now)
 	}
 	c.Touch(names...) // including those that were skipped, because they or the rollout had changed
 	return nil
 }
 
 // revertUnaccepted takes a stopped rollout back from the sites that have not accepted it. Resuming assigns it again.
-func (c *Controller) revertUnaccepted(ctx context.Context, r *history.Rollout, names []string) error {
+func (c *Controller) revertUnaccepted(ctx context.Context, r *assignment.Rollout, names []string) error {
 	if len(names) == 0 || (r.Previous != "" && !c.cfg.Catalog.Has(r.Previous)) {
 		return nil
 	}
 	contentOf := c.cfg.Catalog.BundlesReader(ctx)
-	reverted, err := c.write(ctx, r, names, func(s *sites.Seat) (history.Assignment, bool, error) {
-		return c.history.Revert(s, r, contentOf)
+	reverted, err := c.write(ctx, r, names, func(s *sites.Seat) (assignment.Assignment, bool, error) {
+		return c.ledger.Revert(s, r, contentOf)
 	})
 	if err != nil {
 		return fmt.Errorf("rollout %s: keep it from sites that are off: %w", r.Name, err)
@@ -57,18 +57,18 @@ func (c *Controller) revertUnaccepted(ctx context.Context, r *history.Rollout, n
 
 // write asks decide about each named site and stores the assignments that it returns. The lock may take as long as a
 // push, during which users can steer the rollout and edit sites, so both are read again once it is held.
-func (c *Controller) write(ctx context.Context, r *history.Rollout, names []string, decide func(*sites.Seat) (history.Assignment, bool, error)) (map[string]history.Assignment, error) {
+func (c *Controller) write(ctx context.Context, r *assignment.Rollout, names []string, decide func(*sites.Seat) (assignment.Assignment, bool, error)) (map[string]assignment.Assignment, error) {
 	tx := c.cfg.Desired.Lock()
 	defer tx.Unlock()
 	stored, err := c.cfg.Store.Get(ctx, r.Name)
-	if err != nil || !c.history.StillCurrent(r, stored, tx.RolledOut()) {
+	if err != nil || !c.ledger.StillValid(r, stored, tx.RolledOut()) {
 		return nil, err
 	}
 	only := make(map[string]bool, len(names))
 	for _, name := range names {
 		only[name] = true
 	}
-	assignments := make(map[string]history.Assignment, len(names))
+	assignments := make(map[string]assignment.Assignment, len(names))
 	var errs []error
 	err = c.cfg.Sites.VisitSeats(ctx, only, func(s *sites.Seat) {
 		switch a, ok, err := decide(s); {
@@ -85,13 +85,13 @@ func (c *Controller) write(ctx context.Context, r *history.Rollout, names []stri
 }
 
 // start hands a queued rollout its apps. The lock keeps a push from drafting its own rollouts at the same time.
-func (c *Controller) start(ctx context.Context, r *history.Rollout, started *history.Change) error {
+func (c *Controller) start(ctx context.Context, r *assignment.Rollout, started *assignment.Change) error {
 	tx := c.cfg.Desired.Lock()
 	defer tx.Unlock()
 	defer c.Reload()
-	for _, one := range []*history.Rollout{r, cmp.Or(c.history.Owner(r.Apps[0]), r)} {
+	for _, one := range []*assignment.Rollout{r, cmp.Or(c.ledger.CurrentRollout(r.Apps[0]), r)} {
 		stored, err := c.cfg.Store.Get(ctx, one.Name)
-		if err != nil || !c.history.StillCurrent(one, stored, tx.RolledOut()) {
+		if err != nil || !c.ledger.StillValid(one, stored, tx.RolledOut()) {
 			return err
 		}
 	}

@@ -15,10 +15,10 @@ import (
 	"k8s.io/client-go/dynamic/dynamicinformer"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
 	"github.com/atollhq/atoll/fleet/hub/internal/desired"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/prefetch"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
@@ -73,17 +73,17 @@ type Controller struct {
 
 	// Only Run's goroutine writes these, so it reads them without the lock.
 	mu                    sync.Mutex
-	history               *history.History
+	ledger                *assignment.Ledger
 	reconciles, decisions Timing
-	askedEarly            bool // History was called before the first load; mu guards it for every goroutine
+	askedEarly            bool // Ledger was called before the first load; mu guards it for every goroutine
 
 	// Only Run's goroutine uses these.
-	sites    history.Sites
+	sites    assignment.Sites
 	written  map[string]writtenStatus  // by rollout
 	failures map[string]*failureRecord // by rollout
-	due      []time.Time               // parallel to history.Active: when each needs its next step if no site changes
+	due      []time.Time               // parallel to assignment.Active: when each needs its next step if no site changes
 	outdated bool                      // the owners have changed since the history was loaded
-	inWindow map[string]bool           // see history.Sites.InWindow
+	inWindow map[string]bool           // see assignment.Sites.InWindow
 	backlog  bool                      // the last reconcile assigned nearly as many sites as one may, and more are due
 }
 
@@ -101,7 +101,7 @@ func (t *Timing) add(d time.Duration) {
 
 // New returns a controller.
 func New(cfg Config) *Controller {
-	c := &Controller{cfg: cfg, wakes: make(chan struct{}, 1), dirty: map[string]bool{}, history: &history.History{Loading: true}}
+	c := &Controller{cfg: cfg, wakes: make(chan struct{}, 1), dirty: map[string]bool{}, ledger: &assignment.Ledger{Loading: true}}
 	c.images = prefetch.New(prefetch.Config{Source: cfg.Images, Releases: c.newestReleases, Changed: c.Wake, Log: cfg.Log})
 	return c
 }
@@ -133,12 +133,12 @@ func (c *Controller) Wake() {
 	loop.Wake(c.wakes)
 }
 
-// History returns a snapshot of the rollouts. It is empty until they are loaded.
-func (c *Controller) History() *history.History {
+// Ledger returns a snapshot of the rollouts. It is empty until they are loaded.
+func (c *Controller) Ledger() *assignment.Ledger {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.askedEarly = c.askedEarly || c.history.Loading
-	return c.history.Clone()
+	c.askedEarly = c.askedEarly || c.ledger.Loading
+	return c.ledger.Clone()
 }
 
 // Progress summarises the rollouts of the newest release, and the earlier ones that are stopped or have work left. It
@@ -146,12 +146,12 @@ func (c *Controller) History() *history.History {
 func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if release != c.history.Newest() {
+	if release != c.ledger.Newest() {
 		return nil
 	}
-	for _, r := range c.history.Active {
+	for _, r := range c.ledger.Active {
 		s := &r.Status
-		left := history.Unsettled(s.Totals)
+		left := assignment.Unsettled(s.Totals)
 		if s.State.Final() { // only then are the unaffected sites assigned the release
 			left += s.Unaffected.Waiting + s.Unaffected.Changing
 		}
@@ -188,7 +188,7 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.update(func() { c.history = &history.History{Loading: true} }) // another replica may have approved more in the meantime
+	c.update(func() { c.ledger = &assignment.Ledger{Loading: true} }) // another replica may have approved more in the meantime
 	c.written = map[string]writtenStatus{}
 	if err := c.loadCatalog(ctx); err != nil {
 		return err

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
@@ -19,20 +19,20 @@ const maxFailures = 2000
 type failureRecord struct {
 	rolloutstore.Failures
 	// explained holds the observation of each site that was explained last. A site is read again only when it changes.
-	explained map[string]*history.Site
+	explained map[string]*assignment.Site
 	dirty     bool
 }
 
 // recordFailures stores why the sites of a step have failed. After an error, the next reconcile tries again.
 func (c *Controller) recordFailures(ctx context.Context, i int, failed []string) error {
-	r := c.history.Active[i]
+	r := c.ledger.Active[i]
 	record := c.failures[r.Name]
 	if record == nil {
 		stored, err := c.cfg.Store.Failures(ctx, r.Name)
 		if err != nil {
 			return err
 		}
-		record = &failureRecord{Failures: stored, explained: map[string]*history.Site{}}
+		record = &failureRecord{Failures: stored, explained: map[string]*assignment.Site{}}
 		c.failures[r.Name] = record
 	}
 	failing, changed := make(map[string]bool, len(failed)), map[string]bool{}
@@ -67,9 +67,9 @@ func (c *Controller) recordFailures(ctx context.Context, i int, failed []string)
 }
 
 // add keeps the first message of each outcome. A crash loop's text can change with every report.
-func (record *failureRecord) add(found []history.Failure) {
+func (record *failureRecord) add(found []assignment.Failure) {
 	for _, f := range found {
-		n := slices.IndexFunc(record.Items, func(old history.Failure) bool { return old.Site == f.Site && old.App == f.App && old.Undo == f.Undo })
+		n := slices.IndexFunc(record.Items, func(old assignment.Failure) bool { return old.Site == f.Site && old.App == f.App && old.Undo == f.Undo })
 		switch {
 		case n >= 0 && record.Items[n].Outcome != f.Outcome:
 			record.Items[n], record.dirty = f, true
@@ -82,7 +82,7 @@ func (record *failureRecord) add(found []history.Failure) {
 	}
 }
 
-func (c *Controller) explain(ctx context.Context, r *history.Rollout, names map[string]bool) (found []history.Failure, err error) {
+func (c *Controller) explain(ctx context.Context, r *assignment.Rollout, names map[string]bool) (found []assignment.Failure, err error) {
 	var seats []*sites.Seat
 	if err := c.cfg.Sites.EachSeat(ctx, names, func(s *sites.Seat) { seats = append(seats, s) }); err != nil {
 		return nil, err

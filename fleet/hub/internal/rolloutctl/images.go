@@ -18,7 +18,7 @@ func (c *Controller) newestReleases() (names []string) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, r := range c.history.Active { // a rollout can outlast many pushes
+	for _, r := range c.ledger.Active { // a rollout can outlast many pushes
 		if r.InProgress() && !slices.Contains(names, r.Spec.Release) {
 			names = append(names, r.Spec.Release)
 		}

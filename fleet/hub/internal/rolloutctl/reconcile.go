@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -44,7 +44,7 @@ func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) 
 		return next, err
 	}
 	var errs []error
-	for i, r := range c.history.InStepOrder {
+	for i, r := range c.ledger.InStepOrder {
 		if c.due[i].After(time.Now()) && !r.Queued() {
 			continue
 		}
@@ -57,15 +57,15 @@ func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) 
 		case err != nil:
 			c.due[i] = time.Time{}
 		case !c.due[i].IsZero():
-			c.due[i] = history.Earlier(c.due[i], at)
+			c.due[i] = assignment.Earlier(c.due[i], at)
 		}
 	}
 	for _, at := range c.due {
-		next = history.Earlier(next, cmp.Or(at, time.Now()))
+		next = assignment.Earlier(next, cmp.Or(at, time.Now()))
 	}
 	errs = append(errs, c.writeTerms(ctx))
 	c.reassignInWindow()
-	if names := c.sites.TakeUnassigned(c.history); len(names) > 0 {
+	if names := c.sites.TakeUnassigned(c.ledger); len(names) > 0 {
 		c.cfg.Unassigned(names...)
 	}
 	return next, errors.Join(errs...)
@@ -74,7 +74,7 @@ func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) 
 // load reads all rollouts and sites, and tidies up the rollouts of older releases. Tidying that fails is left for the
 // next load.
 func (c *Controller) load(ctx context.Context) error {
-	h, err := c.cfg.Store.History(ctx, c.cfg.Catalog.Before)
+	ledger, err := c.cfg.Store.Ledger(ctx, c.cfg.Catalog.Before)
 	if err != nil {
 		return err
 	}
@@ -82,9 +82,9 @@ func (c *Controller) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	h.Windows = schedule.NewSet(windows)
-	for _, r := range h.Active {
-		if known := c.history.Find(r.Name); known != nil && known.Wave != nil && known.Restarted() == r.Restarted() && r.Status.State != "" {
+	ledger.Windows = schedule.NewSet(windows)
+	for _, r := range ledger.Active {
+		if known := c.ledger.Find(r.Name); known != nil && known.Wave != nil && known.Restarted() == r.Restarted() && r.Status.State != "" {
 			r.Members, r.Wave, r.Changed, r.KnownFailures = known.Members, known.Wave, known.Changed, known.KnownFailures
 			continue
 		}
@@ -92,32 +92,32 @@ func (c *Controller) load(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, known := range c.history.Active { // step sees no difference once the history is replaced
-		if stored := h.Find(known.Name); stored != nil {
+	for _, known := range c.ledger.Active { // step sees no difference once the history is replaced
+		if stored := ledger.Find(known.Name); stored != nil {
 			c.auditOverride(known, stored)
 		}
 	}
-	err = c.steerSiteEdits(ctx, h)
+	err = c.steerSiteEdits(ctx, ledger)
 	if err != nil {
 		return err
 	}
-	superseded := h.Supersede(time.Now())
+	superseded := ledger.Supersede(time.Now())
 	deferred := false // Reassign may have put off edits that it would now apply
 	c.update(func() {
-		deferred = c.askedEarly || (c.history.Windows != nil && !c.history.Windows.Same(h.Windows))
-		c.history, c.askedEarly = h, false
+		deferred = c.askedEarly || (c.ledger.Windows != nil && !c.ledger.Windows.Same(ledger.Windows))
+		c.ledger, c.askedEarly = ledger, false
 	})
 	if deferred {
 		c.cfg.Unassigned()
 	}
-	c.due, c.outdated, c.failures = make([]time.Time, len(h.Active)), false, map[string]*failureRecord{}
-	maps.DeleteFunc(c.written, func(name string, _ writtenStatus) bool { return h.Find(name) == nil })
+	c.due, c.outdated, c.failures = make([]time.Time, len(ledger.Active)), false, map[string]*failureRecord{}
+	maps.DeleteFunc(c.written, func(name string, _ writtenStatus) bool { return ledger.Find(name) == nil })
 	for _, r := range superseded {
 		if err := c.cfg.Store.WriteStatus(ctx, r.Name, r.APIStatus()); err != nil && ctx.Err() == nil {
 			c.cfg.Log.Warn("a rollout is not noted as superseded", "rollout", r.Name, "err", err)
 		}
 	}
-	for _, r := range h.Expired() {
+	for _, r := range ledger.Expired() {
 		if err := c.cfg.Store.Delete(ctx, r); err != nil {
 			c.cfg.Log.Debug("an old rollout stays for now", "rollout", r.Name, "err", err)
 			break
@@ -126,7 +126,7 @@ func (c *Controller) load(ctx context.Context) error {
 	return c.observe(ctx, nil)
 }
 
-func (c *Controller) auditOverride(known, stored *history.Rollout) {
+func (c *Controller) auditOverride(known, stored *assignment.Rollout) {
 	if stored.Spec.Override != known.Spec.Override {
 		c.cfg.Audit("rollout.override", stored.SteeredBy,
 			"rollout", known.Name, "override", stored.Spec.Override, "reason", stored.Spec.Reason)
@@ -135,8 +135,8 @@ func (c *Controller) auditOverride(known, stored *history.Rollout) {
 
 // observe reads the named sites again (nil: all).
 func (c *Controller) observe(ctx context.Context, names map[string]bool) error {
-	observed := history.Sites{}
-	if err := c.cfg.Sites.VisitSeats(ctx, names, func(s *sites.Seat) { observed[s.Site] = c.history.Observe(s) }); err != nil {
+	observed := assignment.Sites{}
+	if err := c.cfg.Sites.VisitSeats(ctx, names, func(s *sites.Seat) { observed[s.Site] = c.ledger.Observe(s) }); err != nil {
 		return fmt.Errorf("read the sites: %w", err)
 	}
 	if names == nil {
@@ -146,7 +146,7 @@ func (c *Controller) observe(ctx context.Context, names map[string]bool) error {
 	}
 	for name := range names {
 		before, now := c.sites[name], observed[name]
-		for i, r := range c.history.Active {
+		for i, r := range c.ledger.Active {
 			if !c.due[i].IsZero() && before != now && now.Affects(before, r, i) {
 				c.due[i] = time.Time{}
 			}
@@ -160,7 +160,7 @@ func (c *Controller) observe(ctx context.Context, names map[string]bool) error {
 // step advances one active rollout. It writes the hold, then the status, then assignments, so that a crash between any
 // two leaves a safe state.
 func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error) {
-	r := c.history.Active[i]
+	r := c.ledger.Active[i]
 	stored, err := c.cfg.Store.Get(ctx, r.Name)
 	if err != nil || stored == nil { // a deletion triggers a reload
 		return next, err
@@ -172,14 +172,14 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 	}
 	c.auditOverride(r, stored)
 	retargeted := false
-	c.update(func() { retargeted = c.history.Steer(r, stored) })
+	c.update(func() { retargeted = c.ledger.Steer(r, stored) })
 	if retargeted {
 		if err := c.observe(ctx, nil); err != nil {
 			return next, err
 		}
 	}
 	now := time.Now()
-	step := c.sites.Decide(c.history, i, now)
+	step := c.sites.Decide(c.ledger, i, now)
 	c.update(func() { c.decisions.add(time.Since(now)) })
 	if step.Start != nil {
 		return now, c.start(ctx, r, step.Start)
@@ -214,17 +214,17 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 		return next, err
 	}
 	if step.More {
-		c.backlog = c.backlog || len(step.Assign)+len(step.Queue) >= history.MaxInFlight*3/4
+		c.backlog = c.backlog || len(step.Assign)+len(step.Queue) >= assignment.MaxInFlight*3/4
 	}
 	if step.More || transition || len(step.Assign)+len(step.Queue) > 0 {
 		step.Next = now
 	}
 	err = errors.Join(c.revertUnaccepted(ctx, r, step.Revert), c.sendRetries(ctx, r, step.Retry),
-		c.assign(ctx, r, step.Assign, c.history.Advance), c.assign(ctx, r, step.Queue, c.history.Queue))
+		c.assign(ctx, r, step.Assign, c.ledger.Advance), c.assign(ctx, r, step.Queue, c.ledger.Queue))
 	if step.Hold { // the terms of sites that have not activated the release are stale now
 		err = errors.Join(err, c.observe(ctx, nil))
 	}
-	return history.Earlier(step.Next, postponedUntil), err
+	return assignment.Earlier(step.Next, postponedUntil), err
 }
 
 // minStatusInterval separates two status writes that are not state transitions.
@@ -236,7 +236,7 @@ type writtenStatus struct {
 }
 
 // writeStatus stores a rollout's status if it has changed. If it postpones the write, it returns until when.
-func (c *Controller) writeStatus(ctx context.Context, r *history.Rollout, urgent bool) (postponedUntil time.Time, err error) {
+func (c *Controller) writeStatus(ctx context.Context, r *assignment.Rollout, urgent bool) (postponedUntil time.Time, err error) {
 	status, last := r.APIStatus(), c.written[r.Name]
 	status.Message = c.withLackingImages(status.Message, r.Spec.Release, r.Team)
 	if c.cfg.Regions != nil {

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
 // sendRetries asks sites to try the rollout's release again. Like write, it reads everything again under the lock.
-func (c *Controller) sendRetries(ctx context.Context, r *history.Rollout, names []string) error {
+func (c *Controller) sendRetries(ctx context.Context, r *assignment.Rollout, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -18,7 +18,7 @@ func (c *Controller) sendRetries(ctx context.Context, r *history.Rollout, names 
 	defer tx.Unlock()
 	defer c.Touch(names...)
 	stored, err := c.cfg.Store.Get(ctx, r.Name)
-	if err != nil || !c.history.StillCurrent(r, stored, tx.RolledOut()) {
+	if err != nil || !c.ledger.StillValid(r, stored, tx.RolledOut()) {
 		return err
 	}
 	only, changed := make(map[string]bool, len(names)), map[string]sites.Terms{}
@@ -26,7 +26,7 @@ func (c *Controller) sendRetries(ctx context.Context, r *history.Rollout, names 
 		only[name] = true
 	}
 	err = c.cfg.Sites.VisitSeats(ctx, only, func(s *sites.Seat) {
-		if terms, ok := c.history.RetryTerms(s, r, time.Now()); ok {
+		if terms, ok := c.ledger.RetryTerms(s, r, time.Now()); ok {
 			changed[s.Site] = terms
 		}
 	})

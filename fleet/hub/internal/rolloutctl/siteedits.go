@@ -8,8 +8,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -17,25 +17,25 @@ import (
 // is not active, which only a reload notices.
 func mayBeSiteEdit(o any) bool {
 	u, ok := o.(*unstructured.Unstructured)
-	return ok && u.GetLabels()[history.LabelEmptyRelease] != ""
+	return ok && u.GetLabels()[assignment.LabelEmptyRelease] != ""
 }
 
 // steerSiteEdits withdraws and restores the edits of single sites as their rollouts say. h is not shared yet.
-func (c *Controller) steerSiteEdits(ctx context.Context, h *history.History) error {
-	if !slices.ContainsFunc(h.Rollouts, func(r *history.Rollout) bool { return r.EditedSite() != "" }) {
+func (c *Controller) steerSiteEdits(ctx context.Context, ledger *assignment.Ledger) error {
+	if !slices.ContainsFunc(ledger.Rollouts, func(r *assignment.Rollout) bool { return r.EditedSite() != "" }) {
 		return nil
 	}
 	open, err := c.cfg.Catalog.OpenEdits(ctx)
 	if err != nil {
 		return err
 	}
-	for _, r := range h.Rollouts {
+	for _, r := range ledger.Rollouts {
 		edit, found := open[r.EditedSite()]
 		if !found || !r.IsEditAfter(edit.Follows) {
 			continue
 		}
 		if edit.Withdrawn != r.Policy.Stopped() {
-			err = c.steerSiteEdit(ctx, h, r, edit)
+			err = c.steerSiteEdit(ctx, ledger, r, edit)
 		}
 		changed := r.NoteEditUndone(time.Now())
 		if err == nil && changed {
@@ -50,7 +50,7 @@ func (c *Controller) steerSiteEdits(ctx context.Context, h *history.History) err
 
 // steerSiteEdit writes the record before the assignment. After a crash between the two, the next leader renders all
 // sites again.
-func (c *Controller) steerSiteEdit(ctx context.Context, h *history.History, r *history.Rollout, edit catalog.OpenEdit) error {
+func (c *Controller) steerSiteEdit(ctx context.Context, ledger *assignment.Ledger, r *assignment.Rollout, edit catalog.OpenEdit) error {
 	err := c.cfg.Store.LoadMembers(ctx, r)
 	if err != nil {
 		return err
@@ -62,10 +62,10 @@ func (c *Controller) steerSiteEdit(ctx context.Context, h *history.History, r *h
 	if err != nil || open[site] != edit { // a push that held the lock has changed the site's file
 		return err
 	}
-	withdrawn, assignments := edit.Withdrawn, map[string]history.Assignment{}
+	withdrawn, assignments := edit.Withdrawn, map[string]assignment.Assignment{}
 	err = c.cfg.Sites.VisitSeats(ctx, map[string]bool{site: true}, func(s *sites.Seat) {
 		withdrawn = r.WithdrawsEdit(s, edit.Withdrawn)
-		if a, ok := h.ReassignEdited(s, r, time.Now()); ok {
+		if a, ok := ledger.ReassignEdited(s, r, time.Now()); ok {
 			assignments[site] = a
 		}
 	})

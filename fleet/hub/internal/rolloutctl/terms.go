@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
@@ -20,8 +20,8 @@ func (c *Controller) writeTerms(ctx context.Context) error {
 	}
 	tx := c.cfg.Desired.Lock()
 	defer tx.Unlock()
-	rolledOut, _ := history.ReleaseNumber(tx.RolledOut())
-	if newest, _ := history.ReleaseNumber(c.history.Newest()); rolledOut > newest {
+	rolledOut, _ := assignment.ReleaseNumber(tx.RolledOut())
+	if newest, _ := assignment.ReleaseNumber(c.ledger.Newest()); rolledOut > newest {
 		return nil // a reload follows
 	}
 	only := make(map[string]bool, len(names))
@@ -30,7 +30,7 @@ func (c *Controller) writeTerms(ctx context.Context) error {
 	}
 	changed := map[string]sites.Terms{}
 	err := c.cfg.Sites.VisitSeats(ctx, only, func(s *sites.Seat) {
-		if terms := c.history.Terms(s); !terms.Equal(s.Terms) {
+		if terms := c.ledger.Terms(s); !terms.Equal(s.Terms) {
 			changed[s.Site] = terms
 		}
 	})
@@ -46,7 +46,7 @@ func (c *Controller) writeTerms(ctx context.Context) error {
 
 // reassignInWindow has the edits of older sites applied when their windows open.
 func (c *Controller) reassignInWindow() {
-	if c.history.Windows == nil {
+	if c.ledger.Windows == nil {
 		c.inWindow = nil
 		return
 	}

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -71,10 +71,10 @@ type strategy struct {
 	Promote          *int             `json:"promote,omitempty"`
 }
 
-// WriteChange replaces a rollout's history.Change.
-func (s *Store) WriteChange(ctx context.Context, name string, c *history.Change) error {
+// WriteChange replaces a rollout's assignment.Change.
+func (s *Store) WriteChange(ctx context.Context, name string, c *assignment.Change) error {
 	var p patch[struct{}]
-	p.Metadata.Annotations = map[string]string{history.AnnotationChange: c.Encode()}
+	p.Metadata.Annotations = map[string]string{assignment.AnnotationChange: c.Encode()}
 	err := s.Objects.Patch(ctx, objects.Rollouts, name, p)
 	if err != nil {
 		return fmt.Errorf("give rollout %s its apps: %w", name, err)
@@ -83,7 +83,7 @@ func (s *Store) WriteChange(ctx context.Context, name string, c *history.Change)
 }
 
 // Lift ends a halt, unless a user has steered the rollout since it was read.
-func (s *Store) Lift(ctx context.Context, r *history.Rollout) error {
+func (s *Store) Lift(ctx context.Context, r *assignment.Rollout) error {
 	p := patch[hubapi.Steering]{Spec: hubapi.Steering{Hold: new(false), Reason: "the apps that failed have been replaced"}}
 	p.Metadata.ResourceVersion = r.ResourceVersion
 	err := s.Objects.Patch(ctx, objects.Rollouts, r.Name, p)
@@ -102,7 +102,7 @@ func (s *Store) Amend(ctx context.Context, release string, a draft.Amendment) er
 	if a.Members != nil {
 		r.Change = new(*r.Change)
 		r.Change.Restarted, p.Spec.Promote = release, new(0)
-		p.Metadata.Annotations = map[string]string{history.AnnotationChange: r.Change.Encode()}
+		p.Metadata.Annotations = map[string]string{assignment.AnnotationChange: r.Change.Encode()}
 		err := s.writeMembers(ctx, membersRow(&r), *a.Members)
 		if err != nil {
 			return err
@@ -118,7 +118,7 @@ func (s *Store) Amend(ctx context.Context, release string, a draft.Amendment) er
 	return nil
 }
 
-func membersRow(r *history.Rollout) string {
+func membersRow(r *assignment.Rollout) string {
 	if r.Restarted() == "" {
 		return r.Name
 	}

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/versioned"
 )
@@ -19,8 +19,8 @@ const (
 // Failures is the stored row of a rollout's failures. Sites stop reporting a failure once they are assigned another
 // release, as by an undo.
 type Failures struct {
-	Items []history.Failure `json:"items"`
-	Full  bool              `json:"full,omitempty"` // further failures were dropped
+	Items []assignment.Failure `json:"items"`
+	Full  bool                 `json:"full,omitempty"` // further failures were dropped
 }
 
 // Failures reads a rollout's failures.

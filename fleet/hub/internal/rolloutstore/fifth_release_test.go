@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/releasedtest"
@@ -24,8 +24,8 @@ func TestChangeAndDefinitionsOfTheFifthRelease(t *testing.T) {
 			last = r
 		}
 	}
-	f.Must(history.CheckFormat(&last))
-	apps := history.OwnApps(&last)
+	f.Must(assignment.CheckFormat(&last))
+	apps := assignment.RemainingApps(&last)
 	if !slices.Equal(apps, []string{"halted-last"}) {
 		t.Errorf("the rollout has the apps %q", apps)
 	}

@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
@@ -35,26 +35,26 @@ type Store struct {
 	last atomic.Pointer[snapshot]
 }
 
-// List returns the hub's rollouts as history.Arrange orders them, without their members.
-func (s *Store) List(ctx context.Context) ([]*history.Rollout, error) {
+// List returns the hub's rollouts as assignment.Arrange orders them, without their members.
+func (s *Store) List(ctx context.Context) ([]*assignment.Rollout, error) {
 	list, err := s.currentObjects(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var rollouts []*history.Rollout
+	var rollouts []*assignment.Rollout
 	for _, o := range list {
-		if err := history.CheckFormat(o); err != nil {
+		if err := assignment.CheckFormat(o); err != nil {
 			return nil, err
 		}
-		if r := history.FromObject(o, s.ReleaseExists); r != nil {
+		if r := assignment.FromObject(o, s.ReleaseExists); r != nil {
 			rollouts = append(rollouts, r)
 		}
 	}
-	return history.Arrange(rollouts), nil
+	return assignment.Arrange(rollouts), nil
 }
 
 // Get returns one rollout without its members, or nil if the hub has created none of that name.
-func (s *Store) Get(ctx context.Context, name string) (*history.Rollout, error) {
+func (s *Store) Get(ctx context.Context, name string) (*assignment.Rollout, error) {
 	o, err := kinds.Get[api.Rollout](ctx, s.Objects, name)
 	if apierrors.IsNotFound(err) {
 		return nil, nil
@@ -62,11 +62,11 @@ func (s *Store) Get(ctx context.Context, name string) (*history.Rollout, error) 
 	if err != nil {
 		return nil, fmt.Errorf("look at rollout %s: %w", name, err)
 	}
-	return history.FromObject(o, s.ReleaseExists), nil
+	return assignment.FromObject(o, s.ReleaseExists), nil
 }
 
 // LoadMembers adds the membership row to a rollout. Without a row, the rollout has no members.
-func (s *Store) LoadMembers(ctx context.Context, r *history.Rollout) error {
+func (s *Store) LoadMembers(ctx context.Context, r *assignment.Rollout) error {
 	m, err := s.members(ctx, r)
 	if errors.Is(err, sites.ErrNotFound) && r.Restarted() == "" { // else a further restart has just replaced the row
 		r.Wave = map[string]int{}
@@ -78,7 +78,7 @@ func (s *Store) LoadMembers(ctx context.Context, r *history.Rollout) error {
 	return err
 }
 
-func (s *Store) members(ctx context.Context, r *history.Rollout) (m history.Membership, err error) {
+func (s *Store) members(ctx context.Context, r *assignment.Rollout) (m assignment.Membership, err error) {
 	body, err := s.Sites.Object(ctx, sites.KindWaves, membersRow(r))
 	if err == nil {
 		err = membershipFormat.Check("the record", body)
@@ -92,7 +92,7 @@ func (s *Store) members(ctx context.Context, r *history.Rollout) (m history.Memb
 	return m, nil
 }
 
-func (s *Store) writeMembers(ctx context.Context, row string, m history.Membership) error {
+func (s *Store) writeMembers(ctx context.Context, row string, m assignment.Membership) error {
 	body, err := membershipFormat.Marshal(m)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (s *Store) writeMembers(ctx context.Context, row string, m history.Membersh
 
 // Create stores a new rollout, the row first, so that the object never exists without it. It can be repeated after a
 // crash.
-func (s *Store) Create(ctx context.Context, object *api.Rollout, m history.Membership) error {
+func (s *Store) Create(ctx context.Context, object *api.Rollout, m assignment.Membership) error {
 	err := s.writeMembers(ctx, object.Name, m)
 	if err != nil {
 		return err
@@ -145,7 +145,7 @@ func (s *Store) WriteStatus(ctx context.Context, name string, status api.Rollout
 }
 
 // Delete removes a rollout.
-func (s *Store) Delete(ctx context.Context, r *history.Rollout) error {
+func (s *Store) Delete(ctx context.Context, r *assignment.Rollout) error {
 	err := errors.Join(s.deleteRow(ctx, kindFailures, r.Name), s.deleteRow(ctx, kindDefinitions, r.Name), s.deleteRow(ctx, sites.KindWaves, r.Name))
 	if err == nil {
 		err = s.Objects.Resource(objects.Rollouts).Delete(ctx, r.Name, metav1.DeleteOptions{})

@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/checktest"
@@ -25,14 +25,14 @@ func TestMembershipFormat(t *testing.T) {
 		checktest.NoError(t, rows.ChangeObject(t.Context(), sites.KindWaves, name, func([]byte) ([]byte, error) { return []byte(body), nil }))
 	}
 	store := &rolloutstore.Store{Sites: rows}
-	old := &history.Rollout{Name: "r-000001"}
+	old := &assignment.Rollout{Name: "r-000001"}
 	if err := store.LoadMembers(t.Context(), old); err != nil || old.Wave["b"] != 1 || !old.Changed["pos"] {
 		t.Errorf("a row without a marker: %+v, %v", old, err)
 	}
-	if err := store.LoadMembers(t.Context(), &history.Rollout{Name: "r-000002"}); !errors.Is(err, versioned.ErrNewer) {
+	if err := store.LoadMembers(t.Context(), &assignment.Rollout{Name: "r-000002"}); !errors.Is(err, versioned.ErrNewer) {
 		t.Errorf("reading a newer row: %v", err)
 	}
-	err = store.Create(t.Context(), &api.Rollout{ObjectMeta: metav1.ObjectMeta{Name: "r-000002"}}, history.Membership{})
+	err = store.Create(t.Context(), &api.Rollout{ObjectMeta: metav1.ObjectMeta{Name: "r-000002"}}, assignment.Membership{})
 	if !errors.Is(err, versioned.ErrNewer) {
 		t.Errorf("overwriting a newer row: %v", err)
 	}

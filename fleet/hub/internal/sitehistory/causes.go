@@ -8,8 +8,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/internal/timeline"
 	"github.com/atollhq/atoll/fleet/sites"
 )
@@ -46,7 +46,7 @@ func (s *Service) causeOf(ctx context.Context, seat *sites.Seat, rollouts []*api
 	switch {
 	case e.Kind == timeline.App: // nobody orders a failure
 	case current && undo != nil:
-		c.release, c.undone, c.by = cmp.Or(c.release, assigned), undo.Name, undo.Annotations[history.AnnotationSteeredBy]
+		c.release, c.undone, c.by = cmp.Or(c.release, assigned), undo.Name, undo.Annotations[assignment.AnnotationSteeredBy]
 	case c.release != "":
 		c.by = s.userOf(ctx, wire.Event{Kind: timeline.Release, Subject: c.release})
 	}

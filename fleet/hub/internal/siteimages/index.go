@@ -13,7 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/parent"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -149,7 +149,7 @@ func (r *Reader) Running(s *sites.Seat, st sites.AppState) ([]Image, error) {
 	}
 	// The hub knows only the assigned values of variables, and the site may still run with earlier ones.
 	applied := slices.Contains([]wire.State{wire.StateHealthy, wire.StateHeld, wire.StateProgressing, wire.StateDegraded}, st.State)
-	if !applied || st.Wait != "" || st.Bundle != st.Wanted || !history.Accepted(s) {
+	if !applied || st.Wait != "" || st.Bundle != st.Wanted || !assignment.Accepted(s) {
 		return b.images, nil
 	}
 	return b.with(st.App, s.Own), nil

@@ -13,8 +13,8 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -92,7 +92,7 @@ func (c *Counter) noteReleases(ctx context.Context, counted map[string]releaseCo
 func (s *Server) serveReleasePage(r *http.Request, _ user.Info) (*hubapi.ReleasePage, error) {
 	before := r.URL.Query().Get("before")
 	limit, err := strconv.Atoi(r.URL.Query().Get("limit"))
-	if _, named := history.ReleaseNumber(before); err != nil || limit < 1 || limit > hubapi.MaxReleasePage || (before != "" && !named) {
+	if _, named := assignment.ReleaseNumber(before); err != nil || limit < 1 || limit > hubapi.MaxReleasePage || (before != "" && !named) {
 		return nil, route.Fail(http.StatusBadRequest, remedy.Wrap(errors.New("this is no page of releases"),
 			"give a limit from 1 to %d, and before like r-000012", hubapi.MaxReleasePage))
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
@@ -187,7 +187,7 @@ func targeted(all []*api.Site, newest string) (n int) {
 		return 0
 	}
 	for _, site := range all {
-		if site.Status.Desired == newest || history.Eligible(&sites.Seat{Pin: site.Spec.Pin, Suspend: site.Spec.Suspend || site.Status.Recovery.AppsStopped(), Phase: site.Status.Phase}) {
+		if site.Status.Desired == newest || assignment.Eligible(&sites.Seat{Pin: site.Spec.Pin, Suspend: site.Spec.Suspend || site.Status.Recovery.AppsStopped(), Phase: site.Status.Phase}) {
 			n++
 		}
 	}

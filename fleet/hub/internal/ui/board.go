@@ -19,7 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -171,7 +171,7 @@ func (b *board) release(name string) (rel, before *api.Release) {
 }
 
 func isReleaseName(name string) bool {
-	_, ok := history.ReleaseNumber(name)
+	_, ok := assignment.ReleaseNumber(name)
 	return ok
 }
 
@@ -232,10 +232,10 @@ func rolloutView(r *api.Rollout) dashboard.Rollout {
 		Name: r.Name, Release: r.Spec.Release, Apps: r.Spec.Apps, State: st.State, Message: st.Message, Wave: st.Wave, Waves: []dashboard.Wave{},
 		Totals: countsView(st.Totals), Team: r.Labels[api.LabelTeam],
 		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By, Override: r.Spec.Override,
-		Previous: st.DefaultUndo(), UndoNote: st.UndoNote, Since: r.CreationTimestamp.UTC(), Real: history.MadeByHub(r),
-		Replaced: st.Replaced, Empty: r.Labels[history.LabelEmptyRelease] != "",
+		Previous: st.DefaultUndo(), UndoNote: st.UndoNote, Since: r.CreationTimestamp.UTC(), Real: assignment.MadeByHub(r),
+		Replaced: st.Replaced, Empty: r.Labels[assignment.LabelEmptyRelease] != "",
 	}
-	out.Owns = history.OwnApps(r)
+	out.Owns = assignment.RemainingApps(r)
 	if st.Retry != "" {
 		out.Message += "; retry: " + st.Retry
 	}

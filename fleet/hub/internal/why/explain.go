@@ -10,7 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/rollout"
@@ -19,7 +19,7 @@ import (
 
 // facts is everything that an explanation is derived from.
 type facts struct {
-	history    *history.History
+	ledger     *assignment.Ledger
 	site       *sites.Seat
 	object     *api.Site
 	reported   []wire.AppStatus
@@ -47,7 +47,7 @@ func (f *facts) assigned(app string) wire.Digest {
 // explain answers for one app, or for the whole site if app is "". Each further app with a problem gets its own line.
 func (f *facts) explain(app string) hubapi.Why {
 	out := hubapi.Why{
-		Site: f.site.Site, App: app, Desired: f.site.ReleaseOf(app), Current: f.object.Status.Current, Newest: f.history.Newest(),
+		Site: f.site.Site, App: app, Desired: f.site.ReleaseOf(app), Current: f.object.Status.Current, Newest: f.ledger.Newest(),
 		Why: "there is no release yet", Trade: f.object.Status.Verdict(f.now),
 	}
 	if r := f.answering(app); r != nil {
@@ -95,7 +95,7 @@ func (f *facts) kept(app string) (text string) {
 // answer explains a site's state in one rollout: for one app, or for all of the rollout's apps.
 type answer struct {
 	*facts
-	r   *history.Rollout
+	r   *assignment.Rollout
 	app string
 
 	named string // the app whose problem the text describes
@@ -117,7 +117,7 @@ func (a *answer) otherFailures() (text string) {
 
 // undoneApps lists the site's apps that the undo of another rollout keeps at an earlier release.
 func (a *answer) undoneApps() (text string) {
-	for _, r := range a.history.Active {
+	for _, r := range a.ledger.Active {
 		for _, app := range r.Apps {
 			if r != a.r && !r.Queued() && r.Policy.Undo && a.assigned(app) != "" && a.site.ReleaseOf(app) == r.TargetOf(app) {
 				text += fmt.Sprintf("\n%s is assigned %s, because %s is undone", app, r.TargetOf(app), r.Name)
@@ -153,9 +153,9 @@ func (a *answer) target() string {
 // isAssigned reports whether the site is assigned the rollout's target.
 func (a *answer) isAssigned() bool {
 	if a.app != "" {
-		return !a.r.Covers(a.app) || a.r.AppAssignedIn(history.AssignmentOf(a.site), a.app)
+		return !a.r.Covers(a.app) || a.r.AppAssignedIn(assignment.AssignmentOf(a.site), a.app)
 	}
-	return a.r.AssignedIn(history.AssignmentOf(a.site))
+	return a.r.AssignedIn(assignment.AssignmentOf(a.site))
 }
 
 // verdict is the site's verdict in the rollout, or that of the one app, regardless of the others.
@@ -167,7 +167,7 @@ func (a *answer) verdict() rollout.Verdict {
 		return rollout.Changing
 	}
 	v := a.verdictOf(a.app)
-	if v == rollout.Healthy && (!history.Accepted(a.site) || history.Ahead(a.site)) {
+	if v == rollout.Healthy && (!assignment.Accepted(a.site) || assignment.Ahead(a.site)) {
 		return rollout.Changing
 	}
 	return v
@@ -179,9 +179,9 @@ func (a *answer) verdictOf(app string) rollout.Verdict {
 	for _, st := range a.reported {
 		if st.Name == app && !st.Kept() {
 			if wanted == "" && st.Wanted == "" {
-				return history.RemovalVerdict(st.State)
+				return assignment.RemovalVerdict(st.State)
 			}
-			return history.AppVerdict(sites.AppState{App: app, Bundle: st.Bundle, Wanted: st.Wanted, State: st.State}, wanted != "" && st.Wanted == wanted)
+			return assignment.AppVerdict(sites.AppState{App: app, Bundle: st.Bundle, Wanted: st.Wanted, State: st.State}, wanted != "" && st.Wanted == wanted)
 		}
 	}
 	if wanted == "" {
@@ -192,7 +192,7 @@ func (a *answer) verdictOf(app string) rollout.Verdict {
 
 // unaffected reports whether the rollout is known to change nothing at the site.
 func (a *answer) unaffected() bool {
-	if a.r.Policy.Undo || (a.app != "" && a.assigned(a.app) == "") || history.AssignmentOf(a.site).Empty() {
+	if a.r.Policy.Undo || (a.app != "" && a.assigned(a.app) == "") || assignment.AssignmentOf(a.site).Empty() {
 		return false
 	}
 	if a.app != "" && a.r.Changed != nil && !a.r.Changed[a.app] {
@@ -201,7 +201,7 @@ func (a *answer) unaffected() bool {
 	if _, member := a.r.Wave[a.site.Site]; member || a.newest == nil {
 		return false
 	}
-	now := history.BundlesOf(a.newest)
+	now := assignment.BundlesOf(a.newest)
 	return !slices.ContainsFunc(a.site.Apps, func(t sites.ToldApp) bool {
 		return a.r.Covers(t.App) && (a.app == "" || a.app == t.App) && !now.Has(t.App, []string{string(t.Bundle)})
 	})
@@ -210,7 +210,7 @@ func (a *answer) unaffected() bool {
 func (a *answer) text() string {
 	s, r := a.site, a.r
 	// The newest release need not have reached the site for an app that it does not change.
-	sameLater := a.app != "" && !r.Policy.Undo && a.assigned(a.app) != "" && a.isAssigned() && s.ReleaseOf(a.app) < a.history.Newest()
+	sameLater := a.app != "" && !r.Policy.Undo && a.assigned(a.app) != "" && a.isAssigned() && s.ReleaseOf(a.app) < a.ledger.Newest()
 	switch {
 	case a.untargeted != "":
 		return a.untargeted
@@ -231,7 +231,7 @@ func (a *answer) text() string {
 	case a.object.Status.Ahead():
 		return api.AheadText
 	case sameLater && a.queued(a.app) == "":
-		return a.sameIn(a.history.Newest())
+		return a.sameIn(a.ledger.Newest())
 	case a.verdict() != rollout.Healthy:
 		return a.whyUnsettled()
 	case r.Policy.Undo && (a.app == "" || r.Covers(a.app)):
@@ -309,14 +309,14 @@ func (a *answer) turn() string {
 	return fmt.Sprintf("the site is in no wave of %s, and gets it when all have passed", r.Name)
 }
 
-func atOnce(r *history.Rollout) string {
+func atOnce(r *assignment.Rollout) string {
 	if most := r.Policy.Waves[r.Status.Wave].AtOnce; most > 0 {
 		return fmt.Sprintf(": %d change at a time", most)
 	}
 	return ""
 }
 
-func waveName(r *history.Rollout, i int) string {
+func waveName(r *assignment.Rollout, i int) string {
 	return cmp.Or(r.Policy.Waves[min(i, len(r.Policy.Waves)-1)].Name, fmt.Sprint(i+1))
 }
 
@@ -363,7 +363,7 @@ func (a *answer) worst() (worst *wire.AppStatus) {
 		if assigned := a.assigned(st.Name); assigned != "" && assigned != st.Wanted {
 			continue // the report is about an earlier assignment
 		}
-		if v := a.verdictOf(st.Name); v != rollout.Healthy && (worst == nil || history.Worse(rank, v) != rank) {
+		if v := a.verdictOf(st.Name); v != rollout.Healthy && (worst == nil || assignment.Worse(rank, v) != rank) {
 			worst, rank = st, v
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -20,13 +20,13 @@ import (
 // shop is a site on release 1. Release 2 changes pos and menu and leaves base as it is.
 type shop struct {
 	*facts
-	rest *history.Rollout // the rollout of release 2
+	rest *assignment.Rollout // the rollout of release 2
 }
 
-func rolloutOf(apps ...string) *history.Rollout {
+func rolloutOf(apps ...string) *assignment.Rollout {
 	spec := api.RolloutSpec{Release: "r-000002", Apps: apps}
-	change := history.New(nil, "r-000001").TakeOver(history.Change{}, apps)
-	return &history.Rollout{Name: spec.Release, Number: 2, Spec: spec, Policy: history.PolicyOf(spec, ""), Change: change}
+	change := assignment.New(nil, "r-000001").TakeOver(assignment.Change{}, apps)
+	return &assignment.Rollout{Name: spec.Release, Number: 2, Spec: spec, Policy: assignment.PolicyOf(spec, ""), Change: change}
 }
 
 func digestOf(text string) wire.Digest { return wire.DigestOf([]byte(text)) }
@@ -35,7 +35,7 @@ func newShop() *shop {
 	rest := rolloutOf("menu", "pos")
 	rest.Spec.Apps, rest.Wave, rest.Changed = nil, map[string]int{"oslo": 1}, map[string]bool{"pos": true, "menu": true}
 	rest.Spec.Waves = []api.Wave{{Name: "first", AtOnce: 5}, {Name: "others"}}
-	rest.Policy, rest.Status = history.PolicyOf(rest.Spec, ""), rollout.Status{State: rollout.Running, Message: "wave first: 1 of 3 sites settled"}
+	rest.Policy, rest.Status = assignment.PolicyOf(rest.Spec, ""), rollout.Status{State: rollout.Running, Message: "wave first: 1 of 3 sites settled"}
 	began := time.Date(2026, 5, 4, 10, 0, 0, 0, time.UTC)
 	rest.Created = began
 	newest := &api.Release{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(began)}}
@@ -43,8 +43,8 @@ func newShop() *shop {
 		newest.Spec.Apps = append(newest.Spec.Apps, api.ReleaseApp{Name: app, Variants: []api.Variant{{Digest: string(digestOf(bundle))}}})
 	}
 	s := &shop{rest: rest, facts: &facts{
-		history: history.New([]*history.Rollout{rest}, ""),
-		site:    &sites.Seat{Site: "oslo", Phase: api.PhaseConnected, Generation: 1, Accepted: 1}, object: &api.Site{}, newest: newest,
+		ledger: assignment.New([]*assignment.Rollout{rest}, ""),
+		site:   &sites.Seat{Site: "oslo", Phase: api.PhaseConnected, Generation: 1, Accepted: 1}, object: &api.Site{}, newest: newest,
 	}}
 	s.object.CreationTimestamp = metav1.NewTime(began.Add(-time.Hour))
 	s.assign("r-000001", "pos", "pos 1", "menu", "menu 1", "base", "base")
@@ -82,13 +82,13 @@ func (s *shop) menuFails() {
 
 func (s *shop) undo() {
 	s.rest.Spec.Undo, s.rest.Spec.Reason = "r-000001", "prices"
-	s.rest.Policy, s.rest.Status.State = history.PolicyOf(s.rest.Spec, ""), rollout.Undone
-	s.history.Steer(s.rest, s.rest)
+	s.rest.Policy, s.rest.Status.State = assignment.PolicyOf(s.rest.Spec, ""), rollout.Undone
+	s.ledger.Steer(s.rest, s.rest)
 }
 
 func (s *shop) halt() {
 	s.rest.Spec.Hold, s.rest.Status.State, s.rest.Status.Message = true, rollout.Halted, "halted in wave first: 2 of 3 sites that answered failed"
-	s.rest.Policy = history.PolicyOf(s.rest.Spec, "")
+	s.rest.Policy = assignment.PolicyOf(s.rest.Spec, "")
 }
 
 func (s *shop) leave() { delete(s.rest.Wave, "oslo") }
@@ -149,7 +149,7 @@ func TestWhy(t *testing.T) {
 		{"halted, of an app that is the same", "base", (*shop).halt, "base is the same in r-000002 as in r-000001, which the site is assigned"},
 		{"held after it went to all", "", func(s *shop) {
 			s.rest.Spec.Hold, s.rest.Spec.Reason, s.rest.SteeredBy, s.rest.Status.State = true, "stocktaking", "ann", rollout.Done
-			s.rest.Policy = history.PolicyOf(s.rest.Spec, "")
+			s.rest.Policy = assignment.PolicyOf(s.rest.Spec, "")
 		}, "r-000002 is held by ann: stocktaking"},
 		{"undone, and back", "pos", (*shop).undo, "it runs r-000001, because r-000002 is undone: prices"},
 		{"undone, and not told yet", "pos", func(s *shop) { s.two(); s.undo() }, "r-000002 is undone, and the site is about to be assigned r-000001"},
@@ -157,7 +157,7 @@ func TestWhy(t *testing.T) {
 			"the site is pinned to r-000000, which does not exist, so it keeps what it has: pin another release, or remove the pin"},
 		{"pinned", "pos", func(s *shop) { s.site.Pin = "r-000001" }, "the site is pinned to r-000001"},
 		{"suspended", "", func(s *shop) { s.site.Suspend = true }, "the site is suspended: it keeps what it has"},
-		{"nothing was released", "", func(s *shop) { s.history.Active = nil }, "there is no release yet"},
+		{"nothing was released", "", func(s *shop) { s.ledger.Active = nil }, "there is no release yet"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			s := newShop()
@@ -176,7 +176,7 @@ func TestWhyOfOthersApps(t *testing.T) {
 	s := newShop()
 	oven := rolloutOf("oven")
 	oven.Name, oven.Wave, oven.Changed, oven.Status.State, oven.Status.Message = "r-000002-oven", map[string]int{}, map[string]bool{"oven": true}, rollout.Halted, "halted in wave 1"
-	s.history = history.New([]*history.Rollout{oven, s.rest}, "")
+	s.ledger = assignment.New([]*assignment.Rollout{oven, s.rest}, "")
 	s.two()
 	s.site.Apart = map[string]string{"oven": "r-000001"}
 	if got := s.explain(""); got.Why != "it runs r-000002" || got.Rollout != "r-000002" {

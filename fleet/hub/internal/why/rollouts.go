@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/prose"
@@ -13,10 +13,10 @@ import (
 
 const maxNamedApps = 4
 
-// answering returns an app's owner or, for a whole site, the newest rollout that is not finished there. Failing that, it
-// returns the newest main rollout, or nil.
-func (f *facts) answering(app string) (main *history.Rollout) {
-	for _, r := range f.history.Active {
+// answering returns an app's current rollout or, for a whole site, the newest rollout that is not finished there.
+// Failing that, it returns the newest main rollout, or nil.
+func (f *facts) answering(app string) (main *assignment.Rollout) {
+	for _, r := range f.ledger.Active {
 		a := answer{facts: f, r: r}
 		switch {
 		case r.Queued():
@@ -31,11 +31,11 @@ func (f *facts) answering(app string) (main *history.Rollout) {
 
 // otherRollouts has a line for each further rollout that has yet to reach the site, or whose apps wait there.
 func (a *answer) otherRollouts() (text string) {
-	for _, r := range a.history.Active {
+	for _, r := range a.ledger.Active {
 		other := answer{facts: a.facts, r: r}
 		waits := func(st sites.AppState) bool { return st.Wait != "" && r.Covers(st.App) }
 		switch {
-		case r == a.r, !history.Eligible(a.site), r.IsEmpty(), r.Queued(), other.unaffected():
+		case r == a.r, !assignment.Eligible(a.site), r.IsEmpty(), r.Queued(), other.unaffected():
 		case !other.isAssigned():
 			text += fmt.Sprintf("\n%s (%s): %s", prose.Some(r.Apps, maxNamedApps), r.Name, other.whyUnassigned())
 		case other.verdict() == rollout.Changing && slices.ContainsFunc(a.site.States, waits):
@@ -47,7 +47,7 @@ func (a *answer) otherRollouts() (text string) {
 
 // queued has a line for each change of an app, or of any if app is "", that has not started.
 func (f *facts) queued(app string) (text string) {
-	for _, r := range f.history.Active {
+	for _, r := range f.ledger.Active {
 		if _, member := r.Wave[f.site.Site]; member && r.Queued() && (app == "" || r.Covers(app)) {
 			text += fmt.Sprintf("\n%s (%s): %s", prose.Some(r.Apps, maxNamedApps), r.Name, r.Status.Message)
 		}
@@ -64,7 +64,7 @@ func (f *facts) search(app string) (text string) {
 		text = "\nthe site takes a release back after 20 s of outage, or 3 minutes after a boot or a node's failure; " +
 			"if you know the bad one, `atoll fleet rollout undo` acts at once"
 	}
-	for _, r := range f.history.Active {
+	for _, r := range f.ledger.Active {
 		wave, member := r.Wave[f.site.Site]
 		waits := r.Status.State == rollout.Running || r.Status.State == rollout.Waiting
 		if member && waits && wave == r.Status.Wave && !r.GivenAt(f.site).IsZero() && (app == "" || r.Covers(app)) {
@@ -76,7 +76,7 @@ func (f *facts) search(app string) (text string) {
 
 // retries has a line for each rollout of an app, or of any if app is "", that the site is yet to try again.
 func (f *facts) retries(app string) (text string) {
-	for _, r := range f.history.Active {
+	for _, r := range f.ledger.Active {
 		if (app == "" || r.Covers(app)) && r.AwaitsRetry(f.site) {
 			text += fmt.Sprintf("\na retry is requested, and has not reached the site: see `atoll fleet rollout show %s`", r.Name)
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/rollout"
 )
 
@@ -17,7 +17,7 @@ import (
 func (a *answer) describeWait(st *wire.AppStatus) string {
 	text := st.Name + ": " + cmp.Or(st.Text, string(st.Wait.Reason))
 	closed := st.Wait.Reason == wire.WaitWindow || st.Wait.Reason == wire.WaitFreeze
-	if closed && a.history.ScheduleOf(a.site) != a.history.Windows.For(a.site.Labels, a.site.TimeZone) {
+	if closed && a.ledger.ScheduleOf(a.site) != a.ledger.Windows.For(a.site.Labels, a.site.TimeZone) {
 		text += "; the site's atoll is too old for apps and exceptApps"
 	}
 	switch mark := a.site.Terms.Gates[st.Name].Activation; {
@@ -45,7 +45,7 @@ func (a *answer) stopped() string {
 
 // closedWindow explains a site that the hub does not assign now because of its schedule, or returns "".
 func (a *answer) closedWindow() string {
-	if schedule := a.history.ScheduleOf(a.site); !history.Stages(a.site) && (!a.r.Spec.Override || a.r.Policy.Undo) && !schedule.Open(a.now) {
+	if schedule := a.ledger.ScheduleOf(a.site); !assignment.Stages(a.site) && (!a.r.Spec.Override || a.r.Policy.Undo) && !schedule.Open(a.now) {
 		return "the site " + schedule.Describe(a.now) + "; its atoll is too old to stage a release before then"
 	}
 	return ""

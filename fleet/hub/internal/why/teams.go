@@ -12,10 +12,10 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
-// hidePlatform removes the platform's words from the main rollouts, which answer for apps without an owner.
+// hidePlatform removes the platform's words from the main rollouts, which answer for apps without a current rollout.
 func (f *facts) hidePlatform() {
-	f.history = f.history.Clone()
-	for _, r := range f.history.Active {
+	f.ledger = f.ledger.Clone()
+	for _, r := range f.ledger.Active {
 		if r.IsMain() {
 			r.Spec.Reason, r.Status.Message = "", "the platform's rollout has not ended"
 		}
@@ -42,5 +42,5 @@ func (s *Service) answerTeam(ctx context.Context, scope access.Scope, f *facts, 
 		return out, remedy.Wrap(fmt.Errorf("%w as %q", errNoApp, app), "see atoll fleet app list")
 	}
 	st, why := &f.object.Status, cmp.Or(strings.Join(lines, "\n"), "your team has no apps yet")
-	return hubapi.Why{Site: f.object.Name, Desired: st.Desired, Current: st.Current, Newest: f.history.Newest(), Why: why}, nil
+	return hubapi.Why{Site: f.object.Name, Desired: st.Desired, Current: st.Current, Newest: f.ledger.Newest(), Why: why}, nil
 }

@@ -13,9 +13,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/catalog"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
@@ -32,7 +32,7 @@ type Service struct {
 	Sites   *sites.Store
 	Objects *objects.Client
 	Catalog *catalog.Catalog
-	History func() *history.History
+	Ledger  func() *assignment.Ledger
 }
 
 // Routes returns the route of `atoll fleet why`.
@@ -112,7 +112,7 @@ func (s *Service) read(ctx context.Context, name string) (*facts, error) {
 }
 
 func (s *Service) gather(ctx context.Context, site *api.Site, reported []wire.AppStatus) (*facts, error) {
-	f := &facts{object: site, reported: reported, history: s.History(), now: time.Now()}
+	f := &facts{object: site, reported: reported, ledger: s.Ledger(), now: time.Now()}
 	if err := s.Sites.EachSeat(ctx, map[string]bool{site.Name: true}, func(state *sites.Seat) { f.site = state }); err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (s *Service) gather(ctx context.Context, site *api.Site, reported []wire.Ap
 		return nil, sites.ErrNotFound // deleted a moment ago
 	}
 	f.pinMissing = f.site.Pin != "" && !s.Catalog.Has(f.site.Pin)
-	if newest := f.history.Newest(); newest != "" {
+	if newest := f.ledger.Newest(); newest != "" {
 		f.newest, _ = s.Objects.Release(ctx, newest) // without it the answer is only less specific
 	}
 	return f, nil
@@ -129,7 +129,7 @@ func (s *Service) gather(ctx context.Context, site *api.Site, reported []wire.Ap
 // whyUntargeted says why a site does not get an app, or "" if the newest release brings it. Errors: errNoApp.
 func (s *Service) whyUntargeted(ctx context.Context, f *facts, app string) (string, error) {
 	var apps []*repo.App
-	newest := f.history.Newest()
+	newest := f.ledger.Newest()
 	if newest != "" {
 		fleet, err := s.Catalog.Fleet(ctx, newest)
 		if err != nil {

@@ -1,0 +1,64 @@
+package assignment
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/sites"
+)
+
+// A site that has rolled back several apps for its trade tries all of them again, as they are assigned, once one of
+// them changes. So that assignment must hold no stopped content: the site could close for the same fault again, and
+// would vouch for a combination that no other site gets. From wire.CapabilitySearch on, a site keeps owners apart.
+
+// ContentReader returns the content of a release, or nil if there is no such release.
+type ContentReader func(release string) (Bundles, error)
+
+// Reapplied lists the apps that a site has rolled back for its trade, and may try again when some of its apps change.
+// The hub cannot tell which pushes reached a site together, so the list has all such apps of the same owner.
+func (l *Ledger) Reapplied(s *sites.Seat, changes func(app string) bool) (apps []string) {
+	for _, st := range s.States {
+		corrects := func(other sites.AppState) bool {
+			return other.StoppedTrade && changes(other.App) &&
+				(s.Capability < wire.CapabilitySearch || l.teamOf(other.App) == l.teamOf(st.App))
+		}
+		if st.TradeRollback && slices.ContainsFunc(s.States, corrects) {
+			apps = append(apps, st.App)
+		}
+	}
+	return apps
+}
+
+// teamOf returns the team that an app belongs to, or "" for the platform.
+func (l *Ledger) teamOf(app string) string {
+	r := l.CurrentRollout(app)
+	if r == nil {
+		return ""
+	}
+	return cmp.Or(r.Change.Team, r.Team) // an adopted rollout has only the label
+}
+
+// withdrawStopped changes a, the assignment by r, so that the stopped apps that the site would try again are at their
+// approved release. A gate would not do: an app waits for a dependency that is withheld.
+func (l *Ledger) withdrawStopped(s *sites.Seat, r *Rollout, a, approved Assignment, contentOf ContentReader) error {
+	held := func(r *Rollout) bool { return r != nil && r.Policy.Hold }
+	for _, app := range l.Reapplied(s, r.Assesses) {
+		assigned, target := a.ReleaseOf(app), approved.ReleaseOf(app)
+		stopped := l.stoppedAt(assigned, app) || held(l.CurrentRollout(app))
+		if r.Covers(app) || !stopped || !older(target, assigned) {
+			continue
+		}
+		bundles, err := contentOf(target)
+		if err != nil {
+			return err
+		}
+		if len(bundles[app]) == 0 && stateOf(s, app).Bundle != "" {
+			continue // as in Revert, the site must not lose a running app that no approved release has yet
+		}
+		if a.Overrides[app] = target; target == a.Release {
+			delete(a.Overrides, app)
+		}
+	}
+	return nil
+}

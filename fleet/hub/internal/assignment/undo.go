@@ -1,0 +1,145 @@
+package assignment
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/atollhq/atoll/internal/prose"
+)
+
+// A rollout without a halt rule is done, and its release approved, even if every site rolled back. Such a release is no
+// place to return to, so the default target of an undo is not always the previously approved release.
+
+// undoTarget returns the newest approved release of an app that has not failed everywhere, and a note if that is not
+// the release approved. If all of them have failed, the target is that release and the note warns.
+func (l *Ledger) undoTarget(app, approved string) (target, note string) {
+	if approved == "" {
+		return l.unapprovedTarget(app)
+	}
+	var skipped []string
+	for target = approved; target != ""; {
+		earlier := l.RolloutFor(target, app)
+		if earlier == nil || !earlier.failedEverywhere() {
+			break
+		}
+		skipped = append(skipped, fmt.Sprintf("%s (failed at %s)", earlier.Spec.Release, prose.Count(earlier.Status.Failures, "site")))
+		target = l.BaselineOf(earlier, app)
+		if !older(target, earlier.since()) {
+			target = "" // an undo may name a newer release, which would lead in a circle
+		}
+	}
+	switch {
+	case len(skipped) == 0:
+		return target, ""
+	case target == "":
+		return approved, skipped[0] + " was healthy at no site, and no earlier release did better"
+	case len(skipped) > maxNamedSkips:
+		skipped = append(skipped[:maxNamedSkips], fmt.Sprintf("%d more", len(skipped)-maxNamedSkips))
+	}
+	return target, "skips what was healthy at no site: " + strings.Join(skipped, ", ")
+}
+
+// BaselineOf returns the release of an app that was approved when r began.
+func (l *Ledger) BaselineOf(r *Rollout, app string) string {
+	if r.Change == nil {
+		return l.legacyApproved(app, r.Number)
+	}
+	return r.Change.Apps[app].Approved
+}
+
+const maxNamedSkips = 5
+
+const unapprovedNote = "it was never approved, so only sites with a later release get it"
+
+// unapprovedTarget is undoTarget for a new fleet, where no release has passed all waves: the newest release with other
+// content that was healthy at some site and is not stopped. If all of them are stopped, the target is the oldest.
+func (l *Ledger) unapprovedTarget(app string) (target, note string) {
+	for _, earlier := range l.Rollouts {
+		worked := max(earlier.PeakHealthy, earlier.Status.Totals.Healthy) > 0 && !earlier.failedEverywhere()
+		if !earlier.Brought(app) || earlier.Policy.Undo || !worked {
+			continue
+		}
+		target, note = earlier.Spec.Release, unapprovedNote
+		if l.StopOf(earlier, app) == "" {
+			break
+		}
+	}
+	return target, note
+}
+
+// setUndoTargets fills in where an undo takes the rollout's apps. One release name stands for the targets of all of them, and that
+// name stays the same when the rollout loses an app.
+func (l *Ledger) setUndoTargets(r *Rollout) {
+	if c := r.Change; c != nil && (c.Converted == nil || r.UndoTarget == "") {
+		now := Change{Follows: c.Follows, Apps: map[string]Baseline{}}
+		for app := range c.Apps {
+			now.Apps[app] = l.baseline(r, app)
+		}
+		r.Previous, r.UndoTarget = now.Targets()
+	}
+	if r.Change != nil {
+		r.UndoNote = r.Change.UndoNote
+	}
+	r.BackOnly, r.undoTargets = r.Policy.Undo && r.Previous == "" && r.Spec.Undo == r.UndoTarget, nil
+	if !r.Policy.Undo || r.Change == nil {
+		return
+	}
+	targets := map[string]string{}
+	for _, app := range r.Apps {
+		switch b, converted := l.baseline(r, app), r.Change.Converted; {
+		case converted != nil && converted.Undo == r.Spec.Undo, r.Spec.Undo != r.UndoTarget && r.Spec.Undo != r.Previous:
+			targets[app] = l.namedTarget(r.Spec.Undo, app)
+		case r.Spec.Undo == r.UndoTarget && (b.Approved != "" || r.BackOnly):
+			targets[app] = b.UndoTo
+		default:
+			targets[app] = b.Approved
+		}
+	}
+	r.undoTargets = targets
+}
+
+// Targets returns the Previous and UndoTarget of api.RolloutStatus.
+func (c *Change) Targets() (previous, undo string) {
+	if len(c.Apps) == 0 {
+		return c.Follows, c.Follows
+	}
+	for _, b := range c.Apps {
+		previous, undo = newer(previous, b.Approved), newer(undo, b.UndoTo)
+	}
+	return previous, undo
+}
+
+// namedTarget returns where an undo to a release that a user has named takes an app. The user vouches for the main
+// rollout of that release, and not for unapproved content that the release merely contains.
+func (l *Ledger) namedTarget(release, app string) string {
+	if r := l.RolloutFor(release, app); r == nil || r.Name == release || (r.Covers(app) && r.Policy.Undo) {
+		return release
+	}
+	return l.approvedAt(release, app)
+}
+
+func (r *Rollout) failedEverywhere() bool {
+	status := r.APIStatus()
+	return status.FailedEverywhere()
+}
+
+// Record takes the status of the rollout's latest step.
+func (r *Rollout) Record(step Step) {
+	r.Status, r.FailedApps, r.retryNote = step.Status, step.FailedApps, step.RetryNote
+	heldEdit := r.Policy.Hold && r.EditedSite() != "" // its site may be healthy without the edit
+	if !r.Policy.Undo && !heldEdit {                  // the counts of an undone rollout describe the undo's target
+		r.PeakHealthy = max(r.PeakHealthy, r.Status.Totals.Healthy-r.Status.Unaffected.Healthy)
+	}
+}
+
+// ownTargets describes the apps that the default undo takes to content that did not come with UndoTarget.
+func (r *Rollout) ownTargets() (own []string) {
+	for _, app := range r.Apps {
+		b := r.Change.Apps[app]
+		if to := cmp.Or(b.CameWith, b.UndoTo); to != "" && older(to, r.UndoTarget) {
+			own = append(own, app+" returns to its version of "+to)
+		}
+	}
+	return own
+}
