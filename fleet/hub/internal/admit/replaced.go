@@ -36,7 +36,7 @@ func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Uns
 	}
 	ledger := assignment.New(all, "")
 	switch r := ledger.Find(old.GetName()); {
-	case r == nil, r.Change == nil && r.Spec.Release == ledger.Newest(): // about to be completed or adopted
+	case r == nil, ledger.AwaitsConversion(r): // about to be completed or converted
 	case r.EditedSite() != "":
 		return p.warnOfSiteEdit(ctx, r, old, updated)
 	case r.IsEmpty() && !r.IsActive():

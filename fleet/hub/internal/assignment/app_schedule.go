@@ -1,8 +1,6 @@
 package assignment
 
 import (
-	"cmp"
-
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/window"
@@ -26,8 +24,8 @@ func (l *Ledger) scheduleIn(r *Rollout, s *sites.Seat, site *schedule.Site) *sch
 			app, nearest = st.App, n
 		}
 	}
-	if current := l.CurrentRollout(app); current != nil && current.Change != nil {
-		app = window.AppName(cmp.Or(current.Change.Team, current.Team), app)
+	if current := l.CurrentRollout(app); current != nil {
+		app = window.AppName(current.appsTeam(), app)
 	}
 	return site.ForApp(app)
 }

@@ -61,7 +61,7 @@ func (l *Ledger) ApprovedOf(app string) string {
 func (l *Ledger) baseline(r *Rollout, app string) Baseline {
 	b := r.Change.Apps[app]
 	from := l.RolloutFor(b.Approved, app)
-	if b.Stop != "" || from == nil || from.Change == nil || from.Replaced[app] != r.Name {
+	if b.Stop != "" || from == nil || from.IsLegacy() || from.Replaced[app] != r.Name {
 		return b
 	}
 	if !from.Policy.Hold || from.AwaitsParent || from.SteeredBy == "" {
@@ -84,7 +84,7 @@ func (l *Ledger) approvedAt(release, app string) string {
 	switch {
 	case r == nil:
 		return release
-	case r.Change == nil:
+	case r.IsLegacy():
 		return l.legacyApproved(app, r.Number+1)
 	}
 	approved := l.ApprovedOf(app)
@@ -101,7 +101,7 @@ func (l *Ledger) approvedAt(release, app string) string {
 // that brought the version.
 func (l *Ledger) successorRecord(release, app string) (b Baseline, unapproved bool) {
 	next := l.successor(release, app)
-	if next == nil || next.Change.Converted != nil {
+	if next == nil || !next.recordsStops() {
 		return b, false
 	}
 	b = l.baseline(next, app)
@@ -133,7 +133,7 @@ func (r *Rollout) Approves() bool { return r.Status.State == rollout.Done && !r.
 
 // StopOf returns how the content that r brought for an app is stopped. A halt stops only the apps that failed.
 func (l *Ledger) StopOf(r *Rollout, app string) Stop {
-	if next := l.successor(r.Spec.Release, app); next != nil && r.Change != nil && !r.Queued() {
+	if next := l.successor(r.Spec.Release, app); next != nil && !r.IsLegacy() && !r.Queued() {
 		if b := l.baseline(next, app); older(b.Approved, r.since()) {
 			return b.Stop
 		}
@@ -174,7 +174,7 @@ func (l *Ledger) TakeOver(c Change, apps []string) *Change {
 			c.UndoNote = note
 		}
 		b.UndoTo = target
-		if from := l.RolloutFor(target, app); target != "" && from != nil && from.Change != nil && older(from.since(), target) {
+		if from := l.RolloutFor(target, app); target != "" && from != nil && !from.IsLegacy() && older(from.since(), target) {
 			b.CameWith = from.since()
 		}
 		c.Apps[app] = b

@@ -52,7 +52,7 @@ func (l *Ledger) findCurrent() {
 	named := false
 	for i, r := range l.Rollouts {
 		r.layout, r.Apps, r.Replaced, r.namesRelease = &l.layout, nil, nil, false
-		if r.Change == nil {
+		if r.IsLegacy() {
 			continue
 		}
 		if r.IsMain() && !r.Queued() && !named {

@@ -1,6 +1,7 @@
 package assignment
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -38,6 +39,68 @@ type legacy struct {
 	reopened string
 }
 
+// legacyMembership is the part of a Membership that only hubs before 0.5 wrote.
+type legacyMembership struct {
+	// Begin is the progress of the rollout that this one is a copy of.
+	Begin *api.RolloutStatus `json:"begin,omitempty"`
+	// From names the earlier rollouts that brought the same content, newest first, even if the waves start over.
+	From []string `json:"from,omitempty"`
+}
+
+// IsLegacy reports whether a hub before 0.5 made the rollout and it has not been converted. Its Change is then nil.
+func (r *Rollout) IsLegacy() bool { return r.Change == nil }
+
+// IsConverted reports whether a hub before 0.5 made the rollout and Convert has given it a Change.
+func (r *Rollout) IsConverted() bool { return r.change().Converted != nil }
+
+// IsConvertedCatchAll reports whether the rollout was a catch-all, which may have apps that its release did not change.
+func (r *Rollout) IsConvertedCatchAll() bool { return r.IsConverted() && r.IsMain() }
+
+// IsCopiedStop reports whether the rollout is one of the copies of a stopped rollout that a hub before 0.5 made for
+// each later release. Only the original says what was stopped.
+func (r *Rollout) IsCopiedStop() bool { return r.IsLegacy() && r.Repeats }
+
+// AwaitsConversion reports whether r is a legacy rollout of the newest release, which the leader is about to convert.
+func (l *Ledger) AwaitsConversion(r *Rollout) bool {
+	return r.IsLegacy() && r.Spec.Release == l.Newest()
+}
+
+// change returns the rollout's Change for reading. That of a legacy rollout is empty.
+func (r *Rollout) change() *Change {
+	if r.IsLegacy() {
+		return &Change{}
+	}
+	return r.Change
+}
+
+// recordsStops reports whether the rollout's baselines say how the content before it was stopped. A conversion fills
+// in baselines afterwards, and records no stops.
+func (r *Rollout) recordsStops() bool { return !r.IsConverted() }
+
+// keepsStoredTargets reports whether Previous and UndoTarget stay as a hub before 0.5 wrote them to the status.
+func (r *Rollout) keepsStoredTargets() bool {
+	return r.IsLegacy() || (r.IsConverted() && r.UndoTarget != "")
+}
+
+// undoneBeforeConversion reports whether the rollout's undo was ordered at a hub before 0.5. That hub took all apps to
+// the one named release, and an upgrade of the hub must not move them again.
+func (r *Rollout) undoneBeforeConversion() bool {
+	return r.IsConverted() && r.Change.Converted.Undo == r.Spec.Undo
+}
+
+// appsTeam returns the team that owns the rollout's apps. A converted rollout names the team only in its label.
+func (r *Rollout) appsTeam() string { return cmp.Or(r.Change.Team, r.Team) }
+
+// startedStopped recognises a rollout that was created stopped before AnnotationRepeats existed.
+func startedStopped(o *api.Rollout) bool { return strings.HasSuffix(o.Spec.Reason, legacyStopSuffix) }
+
+// continueLegacy gives a copy that has no status yet the progress of its original.
+func (r *Rollout) continueLegacy(m Membership) {
+	if m.Begin != nil && r.Status.State == "" {
+		r.Status = statusFrom(*m.Begin)
+	}
+}
+
 func legacyOf(o *api.Rollout) legacy {
 	teamApps := strings.FieldsFunc(o.Annotations[annotationTeamApps], func(c rune) bool { return c == ',' })
 	return legacy{teamApps: teamApps, reopened: o.Annotations[annotationPrevious]}
@@ -47,15 +110,17 @@ func legacyOf(o *api.Rollout) legacy {
 func (l *Ledger) readLegacy() (lastLegacy string) {
 	named, converted := map[int64]map[string]bool{}, false
 	for _, r := range l.Rollouts {
-		if lastLegacy == "" && r.IsMain() && (r.Change == nil || r.Change.Converted != nil) {
-			lastLegacy, converted = r.Spec.Release, r.Change != nil
+		if lastLegacy == "" && r.IsMain() && (r.IsLegacy() || r.IsConverted()) {
+			lastLegacy, converted = r.Spec.Release, r.IsConverted()
 		}
 	}
 	for _, r := range l.Rollouts {
 		if older(lastLegacy, r.Spec.Release) {
 			continue
 		}
-		if !converted || (r.Change != nil && r.Change.Converted != nil && r.Change.Converted.At != lastLegacy) { // a crash cut the adoption short, or an older hub has led since
+		// The main rollout is converted last. If it has no Change, a crash has interrupted the conversion. If a rollout
+		// was converted at another release, a hub before 0.5 has led since. In both cases the conversion starts again.
+		if !converted || (r.IsConverted() && r.Change.Converted.At != lastLegacy) {
 			r.Change = nil
 		}
 		if named[r.Number] == nil {
@@ -76,12 +141,16 @@ func (r *Rollout) legacyCovers(app string) bool {
 	return slices.Contains(r.Spec.Apps, app)
 }
 
+func (r *Rollout) legacyBrought(app string) bool {
+	return r.legacyCovers(app) && !slices.Contains(r.teamApps, app)
+}
+
 func (l *Ledger) legacyRolloutFor(release, app string) *Rollout {
 	if older(l.lastLegacy, release) {
 		return nil
 	}
 	for _, r := range l.Rollouts {
-		if r.Change == nil && r.Spec.Release == release && r.legacyCovers(app) {
+		if r.IsLegacy() && r.Spec.Release == release && r.legacyCovers(app) {
 			return r
 		}
 	}
@@ -115,7 +184,7 @@ func (r *Rollout) since() string {
 }
 
 func (r *Rollout) earlierNames() []string {
-	if r.Change == nil || r.Change.Converted == nil {
+	if !r.IsConverted() {
 		return nil
 	}
 	return r.Change.Converted.Names
@@ -125,7 +194,7 @@ func (r *Rollout) earlierNames() []string {
 // those of the newest release, and each team's last finished ones. The main rollout comes last.
 func (l *Ledger) Unconverted() (rollouts []*Rollout) {
 	main := l.Find(l.Newest())
-	if main == nil || main.Change != nil {
+	if main == nil || !main.IsLegacy() {
 		return nil
 	}
 	later := map[string]bool{} // apps that a newer rollout names
@@ -172,7 +241,7 @@ func (l *Ledger) Convert(r *Rollout, m Membership, apps []string, hasRegions boo
 
 // ChangedApps lists the apps that the rollout was made for.
 func (r *Rollout) ChangedApps() []string {
-	if r.Change == nil {
+	if r.IsLegacy() {
 		return r.Spec.Apps
 	}
 	return slices.Sorted(maps.Keys(r.Change.Apps))

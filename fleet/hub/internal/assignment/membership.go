@@ -1,7 +1,5 @@
 package assignment
 
-import "github.com/atollhq/atoll/fleet/api"
-
 // Membership is the stored row that lists a rollout's sites. It is too large for the Rollout object.
 type Membership struct {
 	Members []string `json:"members"` // in the order in which they are assigned
@@ -10,17 +8,12 @@ type Membership struct {
 	// Failed lists, by site, the apps that had already failed there with the very content that the rollout brings.
 	// Those failures do not count against the rollout.
 	Failed map[string][]string `json:"failed,omitempty"`
-	// Only hubs before 0.5 wrote the remaining fields. Begin is the progress of the rollout that this one continues.
-	Begin *api.RolloutStatus `json:"begin,omitempty"`
-	// From names the earlier rollouts that brought the same content, newest first, even if the waves start over.
-	From []string `json:"from,omitempty"`
+	legacyMembership
 }
 
 // SetMembers adds the membership row to the rollout.
 func (r *Rollout) SetMembers(m Membership) {
-	if m.Begin != nil && r.Status.State == "" {
-		r.Status = statusFrom(*m.Begin)
-	}
+	r.continueLegacy(m)
 	r.Members, r.KnownFailures = m.Members, m.Failed
 	r.Wave, r.Changed = make(map[string]int, len(m.Members)), map[string]bool{}
 	for _, app := range m.Changed {

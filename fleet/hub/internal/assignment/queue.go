@@ -13,7 +13,7 @@ import (
 const ReasonAwaitsTurn = "waits for earlier regions"
 
 // Queued reports whether the rollout has yet to take its apps over from their owner.
-func (r *Rollout) Queued() bool { return r.Change != nil && r.Change.Queued }
+func (r *Rollout) Queued() bool { return r.change().Queued }
 
 // InProgress reports whether the rollout is neither finished nor stopped, so that a newer change can wait for it.
 func (r *Rollout) InProgress() bool {

@@ -1,7 +1,6 @@
 package assignment
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -36,7 +35,7 @@ func (l *Ledger) teamOf(app string) string {
 	if r == nil {
 		return ""
 	}
-	return cmp.Or(r.Change.Team, r.Team) // an adopted rollout has only the label
+	return r.appsTeam()
 }
 
 // withdrawStopped changes a, the assignment by r, so that the stopped apps that the site would try again are at their

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -138,7 +137,7 @@ func FromObject(o *api.Rollout, exists func(release string) bool) *Rollout {
 		r.Status.Wave, r.Status.Waves = 0, nil
 	}
 	// Any later change of the spec is a decision about this rollout itself, and raises the generation.
-	r.Repeats = o.Generation <= 1 && (o.Annotations[AnnotationRepeats] != "" || strings.HasSuffix(o.Spec.Reason, legacyStopSuffix))
+	r.Repeats = o.Generation <= 1 && (o.Annotations[AnnotationRepeats] != "" || startedStopped(o))
 	r.AwaitsParent = o.Annotations[AnnotationParentStop] == "wait" && r.SteeredBy == "" && r.Status.State != rollout.Halted
 	r.Policy = PolicyOf(o.Spec, r.Status.State)
 	r.Policy.Undo = r.Policy.Undo && exists(o.Spec.Undo)
@@ -177,23 +176,21 @@ func PolicyOf(spec api.RolloutSpec, state rollout.State) rollout.Policy {
 func (r *Rollout) IsMain() bool { return r.Name == r.Spec.Release }
 
 // IsEmpty reports whether the rollout was made without apps, only to give sites the release's name.
-func (r *Rollout) IsEmpty() bool { return r.Change != nil && len(r.Change.Apps) == 0 }
+func (r *Rollout) IsEmpty() bool { return !r.IsLegacy() && len(r.Change.Apps) == 0 }
 
 // IsActive reports whether steering the rollout still has an effect.
 func (r *Rollout) IsActive() bool { return len(r.Apps) > 0 || (r.namesRelease && r.IsEmpty()) }
 
 // Restarted returns Change.Restarted.
-func (r *Rollout) Restarted() string {
-	if r.Change == nil {
-		return ""
-	}
-	return r.Change.Restarted
-}
+func (r *Rollout) Restarted() string { return r.change().Restarted }
+
+// Parent returns Change.Parent.
+func (r *Rollout) Parent() string { return r.change().Parent }
 
 // Brought reports whether the rollout was made for an app, even if a newer one has taken the app since.
 func (r *Rollout) Brought(app string) bool {
-	if r.Change == nil {
-		return r.legacyCovers(app) && !slices.Contains(r.teamApps, app)
+	if r.IsLegacy() {
+		return r.legacyBrought(app)
 	}
 	_, ok := r.Change.Apps[app]
 	return ok
@@ -226,7 +223,7 @@ func (r *Rollout) TargetOf(app string) string {
 // first release was stopped, an undo neither takes the app from sites that have it nor gives it to others.
 func (r *Rollout) targetIn(a Assignment, app string) string {
 	fallback := r.Spec.Undo
-	if r.Change.Converted == nil {
+	if !r.IsConverted() {
 		fallback = cmp.Or(r.Change.Apps[app].UndoTo, fallback)
 	}
 	switch target, current := r.TargetOf(app), a.ReleaseOf(app); {

@@ -13,12 +13,7 @@ import (
 // withdraws the edit instead: all releases then render the site as it was before.
 
 // EditedSite returns the site whose edit is all that the rollout's release changes, or "".
-func (r *Rollout) EditedSite() string {
-	if r.Change == nil {
-		return ""
-	}
-	return r.Change.Site
-}
+func (r *Rollout) EditedSite() string { return r.change().Site }
 
 // IsEditAfter reports whether the rollout is the edit of one site that came right after a release number.
 func (r *Rollout) IsEditAfter(release int64) bool {

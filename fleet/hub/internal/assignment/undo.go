@@ -42,7 +42,7 @@ func (l *Ledger) undoTarget(app, approved string) (target, note string) {
 
 // BaselineOf returns the release of an app that was approved when r began.
 func (l *Ledger) BaselineOf(r *Rollout, app string) string {
-	if r.Change == nil {
+	if r.IsLegacy() {
 		return l.legacyApproved(app, r.Number)
 	}
 	return r.Change.Apps[app].Approved
@@ -71,24 +71,24 @@ func (l *Ledger) unapprovedTarget(app string) (target, note string) {
 // setUndoTargets fills in where an undo takes the rollout's apps. One release name stands for the targets of all of them, and that
 // name stays the same when the rollout loses an app.
 func (l *Ledger) setUndoTargets(r *Rollout) {
-	if c := r.Change; c != nil && (c.Converted == nil || r.UndoTarget == "") {
+	if c := r.Change; !r.keepsStoredTargets() {
 		now := Change{Follows: c.Follows, Apps: map[string]Baseline{}}
 		for app := range c.Apps {
 			now.Apps[app] = l.baseline(r, app)
 		}
 		r.Previous, r.UndoTarget = now.Targets()
 	}
-	if r.Change != nil {
+	if !r.IsLegacy() {
 		r.UndoNote = r.Change.UndoNote
 	}
 	r.BackOnly, r.undoTargets = r.Policy.Undo && r.Previous == "" && r.Spec.Undo == r.UndoTarget, nil
-	if !r.Policy.Undo || r.Change == nil {
+	if !r.Policy.Undo || r.IsLegacy() {
 		return
 	}
 	targets := map[string]string{}
 	for _, app := range r.Apps {
-		switch b, converted := l.baseline(r, app), r.Change.Converted; {
-		case converted != nil && converted.Undo == r.Spec.Undo, r.Spec.Undo != r.UndoTarget && r.Spec.Undo != r.Previous:
+		switch b := l.baseline(r, app); {
+		case r.undoneBeforeConversion(), r.Spec.Undo != r.UndoTarget && r.Spec.Undo != r.Previous:
 			targets[app] = l.namedTarget(r.Spec.Undo, app)
 		case r.Spec.Undo == r.UndoTarget && (b.Approved != "" || r.BackOnly):
 			targets[app] = b.UndoTo

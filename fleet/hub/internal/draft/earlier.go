@@ -80,7 +80,7 @@ func (b *builder) describeReplaced(r *assignment.Rollout, apps []string) string 
 	app, attempts, began := apps[0], 0, time.Time{}
 	approved := b.Ledger.ApprovedOf(app)
 	for _, earlier := range b.Ledger.Rollouts {
-		if earlier.Spec.Release > approved && earlier.Change != nil && earlier.Brought(app) && len(earlier.Status.Waves) > 0 {
+		if earlier.Spec.Release > approved && !earlier.IsLegacy() && earlier.Brought(app) && len(earlier.Status.Waves) > 0 {
 			attempts, began = attempts+1, assignment.Earlier(began, earlier.Status.Waves[0].Started)
 		}
 	}

@@ -18,7 +18,7 @@ func (b *builder) stopOf(app string) (*assignment.Rollout, error) {
 	var unstopped []*assignment.Rollout
 	for _, r := range b.Ledger.Rollouts {
 		switch {
-		case !r.Brought(app), r.Repeats && r.Change == nil: // an older hub copied the stop into every release
+		case !r.Brought(app), r.IsCopiedStop():
 			continue
 		case b.Ledger.StopOf(r, app) == "":
 			unstopped = append(unstopped, r)

@@ -139,8 +139,8 @@ func (s *Service) serveCommit(r *http.Request, who user.Info) (*rolloutstore.Fai
 	commit, visible := r.URL.Query().Get("commit"), s.Gate.VisibleSites(who)
 	for _, one := range s.Ledger().Rollouts {
 		wanted := commit != "" && s.Catalog.Get(one.Spec.Release).Commit == commit
-		if parent := r.URL.Query().Get("rollout"); parent != "" && one.Change != nil && one.Change.Parent != "" {
-			wanted = one.Change.Parent == parent // the region may have skipped the commit
+		if parent := r.URL.Query().Get("rollout"); parent != "" && one.Parent() != "" {
+			wanted = one.Parent() == parent // the region may have skipped the commit
 		}
 		if !wanted {
 			continue

@@ -26,7 +26,7 @@ func legacyStops(all releases, r *region, release string) (stops []regionapi.Sto
 			stop.Except = named
 		}
 		switch {
-		case o.Change != nil:
+		case !o.IsLegacy():
 		case o.Policy.Undo && o.Spec.Undo < release:
 			stop.Kind, stop.To = regionapi.Undo, all.release(o.Spec.Undo)
 		case o.Policy.Stopped():

@@ -54,7 +54,7 @@ func targetFor(all releases, r *region, own string) (target string) {
 func steeringFor(all releases, r *region, release string) regionapi.Steering {
 	s := regionapi.Steering{Rollouts: map[string]string{}, Stops: legacyStops(all, r, release)}
 	for _, o := range all.Rollouts {
-		if o.Change == nil {
+		if o.IsLegacy() {
 			continue
 		}
 		for _, app := range o.ChangedApps() {
@@ -100,10 +100,10 @@ func appendStop(stops []regionapi.Stop, stop regionapi.Stop) []regionapi.Stop {
 	return append(stops, stop)
 }
 
-// undoOf completes a stop for an undone rollout. An adopted one names its target, as it did before the upgrade.
+// undoOf completes a stop for an undone rollout. A converted one names its target, as it did before the upgrade.
 func undoOf(all releases, o *assignment.Rollout, stop regionapi.Stop) regionapi.Stop {
 	stop.Kind, stop.To = regionapi.Undo, all.release(o.Spec.Undo)
-	stop.Default = o.Spec.Undo == "" || (o.Spec.Undo == o.UndoTarget && o.Change.Converted == nil)
+	stop.Default = o.Spec.Undo == "" || (o.Spec.Undo == o.UndoTarget && !o.IsConverted())
 	return stop
 }
 

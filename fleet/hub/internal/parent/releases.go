@@ -57,7 +57,7 @@ func (all releases) scope(o *assignment.Rollout, apps []string) regionapi.Scope 
 			s.Before = later.Spec.Release
 		}
 	}
-	if o.Change.Converted != nil {
+	if o.IsConverted() {
 		s.From, s.After = "", map[string]string{}
 		for _, app := range apps {
 			s.After[app] = all.BaselineOf(o, app)

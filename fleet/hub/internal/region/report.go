@@ -54,8 +54,8 @@ func (r *Region) active() (regionapi.Release, []activeRollout, error) {
 			return release, nil, nil
 		}
 		apps := one.Apps
-		if one.Change.Converted != nil && one.IsMain() {
-			// An undone catch-all is adopted with all apps. The parent would wait for it in the rollouts of every app.
+		if one.IsConvertedCatchAll() {
+			// An undone catch-all is converted with all apps. The parent would wait for it in the rollouts of every app.
 			apps = slices.DeleteFunc(slices.Clone(apps), func(app string) bool { return !one.Changed[app] })
 			if len(apps) == 0 && one.Spec.Release != release.Name {
 				continue
