@@ -20,7 +20,9 @@ func (l *Ledger) Approved() Assignment {
 func (l *Ledger) approvedName() string {
 	for _, r := range l.Active {
 		if r.IsMain() && len(r.Apps) > 0 && l.ApprovedOf(r.Apps[0]) == "" {
-			return "" // a site would seem to run a release, and lack the apps of the fleet's very first rollout
+			// The fleet's very first rollout has not been approved. A site that got a release's name now would seem to
+			// run that release, and lack its apps.
+			return ""
 		}
 	}
 	for _, r := range l.Rollouts {
@@ -56,8 +58,10 @@ func (l *Ledger) ApprovedOf(app string) string {
 	}
 }
 
-// baseline returns what r has recorded of an app, less an approval that a user has withdrawn since, by holding the
-// finished rollout before r. The approval stands if no earlier release is stored.
+// baseline returns where an app stood when r took it over.
+//
+// A user can still hold the finished rollout before r, and so withdraw the approval that r has recorded. The baseline
+// is then that of the held rollout. If the releases which that one names are no longer stored, the approval stands.
 func (l *Ledger) baseline(r *Rollout, app string) Baseline {
 	b := r.Change.Apps[app]
 	from := l.RolloutFor(b.Approved, app)
@@ -97,8 +101,8 @@ func (l *Ledger) approvedAt(release, app string) string {
 	return release
 }
 
-// successorRecord returns what the next rollout has recorded of a release's version of an app. That record outlives the rollout
-// that brought the version.
+// successorRecord returns the baseline of the rollout that replaced a release's version of an app, and whether that
+// version was unapproved then. The record is still there when the rollout that brought the version has expired.
 func (l *Ledger) successorRecord(release, app string) (b Baseline, unapproved bool) {
 	next := l.successor(release, app)
 	if next == nil || !next.recordsStops() {
@@ -137,7 +141,9 @@ func (l *Ledger) StopOf(r *Rollout, app string) Stop {
 		if b := l.baseline(next, app); older(b.Approved, r.since()) {
 			return b.Stop
 		}
-		return "" // r was approved, so any stop is that of an expired rollout in between
+		// r's content was approved. If the baseline has a stop, that belongs to a rollout in between, which has
+		// expired.
+		return ""
 	}
 	switch {
 	case r.Policy.Undo:

@@ -17,7 +17,7 @@ type Assignment struct {
 	Overrides map[string]string // by app; the release "" means that the site does not get the app yet
 	Given     sites.Times       // see sites.Assignment.Given
 	Terms     *sites.Terms      // nil leaves them as they are
-	// From is the site's assignment so far. If it is set, apps whose release stays the same need no rendering.
+	// From is the site's assignment so far. If it is set, the apps whose release stays the same are not rendered again.
 	From *Assignment
 	// Changes are the apps whose content may differ from From's; nil means all.
 	Changes []string
@@ -108,7 +108,9 @@ func (l *Ledger) withChanges(s *sites.Seat, a Assignment) Assignment {
 func (l *Ledger) Reassign(s *sites.Seat, pinExists bool, approved Assignment, now time.Time) (a Assignment, ok bool) {
 	terms := l.Terms(s)
 	if !Stages(s) && len(terms.Gates) == 0 {
-		terms = sites.Terms{Jumps: terms.Jumps} // the new generation makes a downgraded site activate what it had staged
+		// The site was downgraded and no longer knows terms. It activates what it had staged as soon as it gets a new
+		// generation.
+		terms = sites.Terms{Jumps: terms.Jumps}
 	}
 	switch current := AssignmentOf(s); {
 	case s.Suspend, l.Loading, l.outsideWindow(s, now):
@@ -123,8 +125,8 @@ func (l *Ledger) Reassign(s *sites.Seat, pinExists bool, approved Assignment, no
 	return approved, !approved.Empty()
 }
 
-// given returns the site's entries in sites.Seat.Given that still matter. A site's first assignment counts as given by
-// every rollout that is done.
+// given returns the site's entries in sites.Seat.Given that still matter. A new site's first assignment has what the
+// finished rollouts brought, so it counts as given by each of them.
 func (l *Ledger) given(s *sites.Seat, now time.Time) sites.Times {
 	given, first := sites.Times{}, AssignmentOf(s).Empty()
 	for _, r := range l.Active {
@@ -138,17 +140,17 @@ func (l *Ledger) given(s *sites.Seat, now time.Time) sites.Times {
 	return given
 }
 
-// closedAt reports whether a finished rollout has no more use for the time at which a site was given the change. Without
-// this, each site's row would keep a time for every app.
+// closedAt reports whether a finished rollout no longer needs the time at which a site was given the change. Finished
+// rollouts stay active, so each site's row would otherwise keep a time for every app.
 func (r *Rollout) closedAt(s *sites.Seat, given, now time.Time) bool {
 	_, member := r.Wave[s.Site]
 	judged := member && (r.Policy.Immediate || given.Before(r.Status.Since.Truncate(time.Second)))
 	return r.Approves() && (judged || now.Sub(given) > rollout.LongestWait) && r.Verdict(s) == rollout.Healthy
 }
 
-// Revert returns the previously approved assignment for a site that was assigned the halted or held rollout r and
-// has not accepted it: the site was off, and would otherwise apply the stopped content when it opens. ok is false if the
-// site keeps its assignment. One that comes from an edit of the site after the stop stays.
+// Revert is for a site that was assigned the halted or held rollout r and has not accepted it. Such a site was off, and
+// would apply the stopped content when it opens, so Revert returns the previously approved assignment. ok is false if
+// the site keeps its assignment, as it does if a user has edited the site after the stop.
 func (l *Ledger) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a Assignment, ok bool, err error) {
 	current := AssignmentOf(s)
 	if r.IsEmpty() || (r.Previous == "" && r.IsMain()) { // nothing came before the very first release
@@ -163,16 +165,22 @@ func (l *Ledger) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a A
 	for _, app := range r.Apps {
 		undone.undoTargets[app] = l.baseline(r, app).Approved
 	}
-	current.Given = sites.Times{} // without times, the assignment would count as an edit, which other apps' holds leave alone
+	// An assignment without times counts as an edit of the site, and the holds of other apps would leave it alone.
+	current.Given = sites.Times{}
 	maps.Copy(current.Given, s.Given)
 	a = undone.ApplyTo(current)
 	for app, release := range undone.undoTargets {
-		l.set(a, app, release) // unlike a user's undo, never content that is stopped
+		// A user's undo may choose stopped content. A revert goes strictly to what is approved.
+		l.set(a, app, release)
 	}
-	if !Stages(s) { // any other site waits for its window if it has skipped the approved release
+	// The site may have skipped the approved release. A site that knows terms then waits for its window by itself. An
+	// older one would activate the release at once, so it gets one that it has run.
+	if !Stages(s) {
 		l.stepBack(s, &undone, a, false)
 	}
-	for _, st := range s.States { // do not take away a running app that no approved release has yet
+	// The site may already run an app that no approved release has. A revert would remove that app, so the site keeps
+	// its assignment.
+	for _, st := range s.States {
 		if !r.Covers(st.App) {
 			continue
 		}
@@ -185,8 +193,8 @@ func (l *Ledger) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a A
 	return l.withChanges(s, a), true, nil
 }
 
-// editedSinceStop reports whether a site's assignment comes from an edit that a stop leaves alone. Only the time of a
-// halt is known.
+// editedSinceStop reports whether a site's assignment comes from an edit that a stop leaves alone. After a halt, that
+// is an edit made since. The time of a hold is not known, so there any edit counts.
 func editedSinceStop(st rollout.Status, edited bool, assignedAt time.Time) bool {
 	if st.State == rollout.Halted {
 		return edited && assignedAt.After(st.Since)

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Each app has one owner: the newest rollout that changed the app and has started. Only the owner assigns, judges, holds
-// or undoes the app, also after it is done. An app without an owner is the same in all recent releases.
+// An app's current rollout is the newest one that changed the app and has started. Only that rollout assigns, assesses,
+// holds or undoes the app, also after it is done. An app without a current rollout is the same in all recent releases.
 
 // span is a run of releases in which an app is the same.
 type span struct{ first, last string }
@@ -16,16 +16,17 @@ func (s span) has(release string) bool { return !older(release, s.first) && !old
 
 // layout is what the rollouts of one ledger share. Nothing changes it after New.
 type layout struct {
-	spans  map[string]span  // of each app's owner
+	spans  map[string]span  // by app, the releases that have what its current rollout brings
 	chains map[string][]int // by app, the rollouts that changed it: indexes into Ledger.Rollouts, newest first
-	// cut is the release since which rollouts have a Change, if older ones exist.
+	// lastLegacy is the newest release whose rollouts a hub before 0.5 made, or "".
 	lastLegacy string
-	// floor is the release since which every change has a stored rollout. Apps without an owner may differ before it.
+	// floor is the oldest release since which every change is sure to have a stored rollout. Older rollouts expire, so
+	// the ledger cannot tell whether an app differs between releases before the floor.
 	floor string
 }
 
-// Arrange sorts rollouts, newest release first and each release's main rollout last. It drops the rollouts of a release
-// that is still being created: the main rollout is created last.
+// Arrange sorts rollouts, newest release first and each release's main rollout last. The hub creates the main rollout
+// last, so a release without one is still being created, and Arrange drops its rollouts.
 func Arrange(rollouts []*Rollout) []*Rollout {
 	newest := int64(0)
 	for _, r := range rollouts {
@@ -128,7 +129,8 @@ func (l *Ledger) SameContent(app, a, b string) bool {
 	return !older(a, l.floor) && !older(b, l.floor) && l.RolloutFor(a, app) == l.RolloutFor(b, app)
 }
 
-// rename returns a under another release name, with the content of every owned app unchanged.
+// rename returns a under another release name. Each app that has a current rollout keeps its content, by an override if
+// need be.
 func (l *layout) rename(a Assignment, release string) Assignment {
 	out := Assignment{Release: release, Overrides: map[string]string{}, Given: a.Given}
 	for app := range l.spans {

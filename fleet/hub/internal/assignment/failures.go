@@ -70,8 +70,8 @@ func (r *Rollout) FailuresAt(s *sites.Seat, reported []wire.AppStatus, now time.
 	return []Failure{site}
 }
 
-// reasonIn strips a status of what became of the failure, so that sites which have rolled back share a cause with
-// sites which have not.
+// reasonIn returns an app's status text without the part about its rollback. Sites that have rolled back and sites that
+// have not then show the same cause, and are grouped together.
 func reasonIn(st wire.AppStatus) string {
 	text := statustext.Parse(st.WithoutWarning().Text)
 	if text.RollsBack() {

@@ -11,7 +11,9 @@ import (
 // Verdict is how a site is doing with the apps that the rollout changes.
 func (r *Rollout) Verdict(s *sites.Seat) rollout.Verdict {
 	if !r.AssignedIn(AssignmentOf(s)) || !r.acceptedBy(s) {
-		return rollout.Changing // the report describes an earlier assignment, even if the bundle is the same
+		// The site has not accepted this assignment. Its report describes an earlier one, even if the bundle is the
+		// same.
+		return rollout.Changing
 	}
 	unassigned := 0 // reported apps
 	worst := rollout.Healthy
@@ -46,7 +48,8 @@ func (r *Rollout) Verdict(s *sites.Seat) rollout.Verdict {
 	return worst
 }
 
-// reportedState finds an app's state. A site that has its release reports the apps that it was told, at the same indexes.
+// reportedState finds an app's state. A site that has accepted its assignment reports the apps in the same order, so
+// the index likely is tried first.
 func reportedState(states []sites.AppState, app string, likely int) (sites.AppState, bool) {
 	if likely >= len(states) || states[likely].App != app {
 		if likely = slices.IndexFunc(states, func(st sites.AppState) bool { return st.App == app }); likely < 0 {
@@ -56,7 +59,8 @@ func reportedState(states []sites.AppState, app string, likely int) (sites.AppSt
 	return states[likely], true
 }
 
-// Assesses reports whether an app counts towards a site's verdict. An empty rollout reports on the edit of one site.
+// Assesses reports whether an app counts towards a site's verdict. A rollout without apps may stand for the edit of one
+// site, and then assesses the apps that the edit changes.
 func (r *Rollout) Assesses(app string) bool {
 	return (r.Covers(app) && (r.Changed == nil || r.Changed[app])) || (r.IsEmpty() && r.Changed[app])
 }
@@ -89,7 +93,7 @@ func (r *Rollout) suspectsAt(s *sites.Seat) []string {
 // busy reports whether a site is still applying an older release's version of one of the rollout's apps.
 func (r *Rollout) busy(s *sites.Seat) bool {
 	return slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool {
-		if !r.Assesses(a.App) { // nearly all apps, so this comes before the search
+		if !r.Assesses(a.App) { // true of nearly all apps, so it is tested before the search
 			return false
 		}
 		i := slices.IndexFunc(s.States, func(st sites.AppState) bool { return st.App == a.App })

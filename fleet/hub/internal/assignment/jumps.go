@@ -25,7 +25,8 @@ func jumpsOf(s *sites.Seat, app string) []sites.Jump {
 	}
 	jumps = slices.Clone(jumps)
 	if n := len(jumps) - 1; n >= 0 && jumps[n].Staged != "" && jumps[n].StagedBundle == stateOf(s, app).Bundle {
-		j := jumps[n] // the site has activated the staged content, so this was two jumps
+		// The site has activated the content that it had staged in between, so it has made two jumps and not one.
+		j := jumps[n]
 		jumps = append(jumps[:n], sites.Jump{From: j.From, To: j.Staged}, sites.Jump{From: j.Staged, To: j.To})
 	}
 	return jumps
@@ -48,7 +49,8 @@ func (l *Ledger) jumpsAfter(s *sites.Seat, a Assignment) map[string][]sites.Jump
 	}
 	all := map[string][]sites.Jump{}
 	if !slices.ContainsFunc(s.States, func(st sites.AppState) bool { return st.Bundle != "" }) {
-		// The site runs nothing yet, however long ago it was declared and first assigned a release.
+		// The site runs nothing yet, although it may have been declared and assigned a release long ago. It has skipped
+		// every earlier release.
 		for _, app := range append(slices.Collect(maps.Keys(a.Overrides)), "") {
 			all[app] = []sites.Jump{{To: a.ReleaseOf(app)}}
 		}
@@ -75,8 +77,9 @@ func (l *Ledger) appJumpsAfter(s *sites.Seat, app, to string) []sites.Jump {
 		if n := len(jumps) - 1; n >= 0 && l.SameContent(app, jumps[n].To, assigned) {
 			next, jumps = jumps[n], jumps[:n]
 		} else if older(s.Current, assigned) && !s.Terms.Gates[app].Back {
-			// The app was assigned before the site had a schedule or a hold. Current names only the site's own release, so
-			// it says nothing about an app that was kept apart.
+			// No jump is recorded, because the app was assigned before the site had a schedule or a hold. The jump then
+			// starts at the release that the site reports. That name says nothing about an app with an override, so it
+			// counts only if the app is approved in it.
 			if next.From = s.Current; s.Current != l.PreRollout && !l.IsApproved(s.Current, app) {
 				next.From = ""
 			}
@@ -120,10 +123,13 @@ func (l *Ledger) stepBack(s *sites.Seat, r *Rollout, a Assignment, outsideWindow
 	for _, app := range r.Apps {
 		switch j, skipped := jumpOver(s, app, a.ReleaseOf(app)); {
 		case outsideWindow && !r.takesBack(s, app):
-			a.Overrides[app] = s.ReleaseOf(app) // an older site would activate this app along with the others
+			// The undo reaches an older site outside its window because of another app. The site would activate this
+			// app too, so this app keeps its release.
+			a.Overrides[app] = s.ReleaseOf(app)
 		case !skipped, j.From == "", j.From != l.PreRollout && l.Find(j.From) == nil:
 		case j.Staged != "" && s.Phase != api.PhaseConnected && !AcceptedApp(s, app):
-			// The site never got the undone release, and may be running the target by now.
+			// The site is offline and never got the undone release. It may have activated the target, which it had
+			// staged, so it needs no step back.
 		default:
 			a.Overrides[app] = j.From
 		}
@@ -147,6 +153,6 @@ func (r *Rollout) steppingBack(s *sites.Seat) bool {
 	return false
 }
 
-// overrides reports whether the rollout ignores windows and holds. An override is for the rollout's own release, and
-// not for the target of its undo.
+// overrides reports whether the rollout ignores windows and site holds. A user's spec.override is for the rollout's own
+// release, and not for the target of its undo.
 func (r *Rollout) overrides() bool { return r.Spec.Override && !r.Policy.Undo }

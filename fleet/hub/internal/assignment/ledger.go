@@ -15,11 +15,12 @@ import (
 // KeepReleases is the number of newest releases whose rollouts are kept in any case.
 const KeepReleases = 100
 
-// Ledger is all stored rollouts. The zero value approves nothing.
+// Ledger is all stored rollouts, with what follows from them. The zero value approves nothing.
 type Ledger struct {
 	Rollouts []*Rollout // in the order of Arrange
-	Active   []*Rollout // those that own an app, wait to own one, or give sites the newest release's name
-	// PreRollout is the newest release older than every rollout. Hubs without rollouts gave each release to all sites.
+	Active   []*Rollout // those that have an app, are queued for one, or give sites the newest release's name
+	// PreRollout is the newest release that is older than every rollout, or "". Hubs without rollouts gave each release
+	// to all sites, so it counts as approved.
 	PreRollout string
 	// Windows are the fleet's windows and freezes.
 	Windows *schedule.Set
@@ -29,7 +30,8 @@ type Ledger struct {
 	layout
 }
 
-// New returns the ledger of arranged rollouts, and fills in what they own and where an undo takes them.
+// New returns the ledger of rollouts that are in the order of Arrange. It fills in which apps each still has, and where
+// an undo takes them.
 func New(rollouts []*Rollout, preRollout string) *Ledger {
 	l := &Ledger{Rollouts: rollouts, PreRollout: preRollout}
 	l.findCurrent()
@@ -98,7 +100,9 @@ func (l *Ledger) Needed() map[string]bool {
 	needed := map[string]bool{l.approvedName(): true}
 	for _, r := range l.Active {
 		if r.Change.Removes && r.Approves() && !l.recent(r) {
-			continue // or every app that ever existed would keep a rollout active
+			// A rollout that removed apps stays their current one for ever. It is let go, or every app that ever
+			// existed would keep a release from being deleted.
+			continue
 		}
 		needed[r.Spec.Release], needed[r.Spec.Undo] = true, true
 		for _, app := range r.Apps {
@@ -106,14 +110,15 @@ func (l *Ledger) Needed() map[string]bool {
 			needed[b.Approved], needed[b.UndoTo], needed[r.TargetOf(app)] = true, true, true
 			b = l.baseline(r, app)
 			needed[b.Approved], needed[b.UndoTo] = true, true
-			for _, i := range l.chains[app] { // queued rollouts mark the end of the owner's span
+			for _, i := range l.chains[app] { // a queued rollout marks the end of r's span
 				if later := l.Rollouts[i]; later.Number > r.Number {
 					needed[later.Spec.Release] = true
 				}
 			}
 		}
 	}
-	// Whatever stays must keep a successor, or it would own its apps again.
+	// An old rollout may be kept because its release is needed. If the rollouts that took its apps were deleted, it
+	// would become current again, so their releases are needed too.
 	for _, r := range slices.Backward(l.Rollouts) {
 		for app := range r.Replaced {
 			if current := l.CurrentRollout(app); current != nil && needed[r.Spec.Release] {
@@ -145,7 +150,7 @@ func (l *Ledger) Supersede(now time.Time) (changed []*Rollout) {
 		}
 		s, left := &r.Status, Unsettled(r.Status.Totals)+r.Status.Totals.Postponed
 		switch {
-		case s.State == "" && r.IsEmpty() && !r.Policy.Stopped(): // it had nothing to wait for
+		case s.State == "" && r.IsEmpty() && !r.Policy.Stopped(): // a rollout without apps has nothing to wait for
 			s.State, s.Since, s.Message = rollout.Done, now, noAppsMessage
 		case !s.State.Final():
 			s.State, s.Since, s.Message = rollout.Superseded, now, l.TakenOver(r)

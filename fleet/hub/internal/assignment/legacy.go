@@ -9,30 +9,38 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 )
 
-// Before 0.5, every release had rollouts for all apps: copies of the unfinished ones, and a catch-all for the other
-// apps. This file is the one reader of such records. The rollouts that could be steered are adopted as owners, and
-// the others only say what was approved or stopped in their time.
+// Hubs before 0.5 made rollouts for all apps in every release: a copy of each unfinished rollout, and a catch-all for
+// the other apps. Such a record has no Change, and is called a legacy rollout.
+//
+// After an upgrade, the leader converts the legacy rollouts that users could still steer: each gets a Change, and goes
+// on as the current rollout of its apps. The others only say what was approved or stopped in their time.
+//
+// Only this file knows what these records look like. Other code asks the methods here.
 
 const (
-	// annotationTeamApps lists, with commas, the teams' apps in a catch-all, which its stop did not apply to.
+	// annotationTeamApps is on a catch-all, and lists the teams' apps with commas. A stop of the catch-all did not
+	// apply to them.
 	annotationTeamApps = "fleet.atoll.dev/team-apps"
-	// annotationPrevious is on a copy that was made to undo a finished rollout, and has that rollout's Previous.
+	// To undo a rollout that had finished, a hub before 0.5 made a new copy of it. annotationPrevious is on such a
+	// copy, and holds the release that was approved before the original.
 	annotationPrevious = "fleet.atoll.dev/previous"
-	// legacyStopSuffix ends the reason of a rollout that started stopped, if it is older than AnnotationRepeats.
+	// Before AnnotationRepeats existed, a rollout that was created stopped showed that only in its reason, which ends
+	// in legacyStopSuffix.
 	legacyStopSuffix = "; push a fix, or resume it"
 )
 
-// Conversion is what an adopted rollout has taken from its copies.
+// Conversion is what a converted rollout has to remember of its legacy form.
 type Conversion struct {
-	// At was the newest release at the adoption.
+	// At was the newest release at the conversion.
 	At string `json:"at"`
-	// Names are the earlier rollouts that brought the same content, newest first. Sites' rows still have those names.
+	// Names are the earlier copies of the rollout, newest first. Sites' rows still record assignments under those
+	// names.
 	Names []string `json:"names,omitempty"`
-	// Undo is the rollout's undo at the time, whose targets must stay as they were.
+	// Undo is the rollout's spec.undo at the conversion.
 	Undo string `json:"undo,omitempty"`
 }
 
-// legacy is the part of a Rollout that only older records have.
+// legacy is the part of a Rollout that only legacy records have.
 type legacy struct {
 	named    map[string]bool // apps with a rollout of their own in the release
 	teamApps []string
@@ -106,7 +114,7 @@ func legacyOf(o *api.Rollout) legacy {
 	return legacy{teamApps: teamApps, reopened: o.Annotations[annotationPrevious]}
 }
 
-// readLegacy completes the older records, and returns the newest release that has any.
+// readLegacy completes the legacy and converted rollouts, and returns the newest release that has any.
 func (l *Ledger) readLegacy() (lastLegacy string) {
 	named, converted := map[int64]map[string]bool{}, false
 	for _, r := range l.Rollouts {
@@ -157,7 +165,8 @@ func (l *Ledger) legacyRolloutFor(release, app string) *Rollout {
 	return nil
 }
 
-// legacyApproved returns the newest approved release of an app among the older records before a release number.
+// legacyApproved returns the newest release in which an app is approved, going by the records of hubs before 0.5 for
+// the releases below a number.
 func (l *Ledger) legacyApproved(app string, before int64) string {
 	for _, r := range l.Rollouts {
 		switch {
@@ -173,7 +182,8 @@ func (l *Ledger) legacyApproved(app string, before int64) string {
 	return l.PreRollout
 }
 
-// since returns the first release with the rollout's content.
+// since returns the first release with the rollout's content. That is the rollout's own, unless it was converted from a
+// copy.
 func (r *Rollout) since() string {
 	names := r.earlierNames()
 	if len(names) == 0 {
@@ -190,8 +200,8 @@ func (r *Rollout) earlierNames() []string {
 	return r.Change.Converted.Names
 }
 
-// Unconverted returns the rollouts of an older hub that users could still steer, unless they have their Change already:
-// those of the newest release, and each team's last finished ones. The main rollout comes last.
+// Unconverted returns the legacy rollouts that have to be converted, because users could still steer them: those of the
+// newest release, and each team's last finished ones. The main rollout comes last.
 func (l *Ledger) Unconverted() (rollouts []*Rollout) {
 	main := l.Find(l.Newest())
 	if main == nil || !main.IsLegacy() {
@@ -210,9 +220,9 @@ func (l *Ledger) Unconverted() (rollouts []*Rollout) {
 	return append(rollouts, main)
 }
 
-// Convert returns the Change with which an unconverted rollout goes on as an owner, without any new assignment. m is its
-// stored membership. apps are those of its release and of its undo's target. hasRegions means that m does not show all
-// that the rollout changes.
+// Convert returns the Change with which a legacy rollout goes on as the current one of its apps, so that no site needs
+// a new assignment. m is its stored membership. apps are those of its release and of its undo's target. hasRegions
+// means that m covers only the hub's own sites, and so may lack apps that change in a region.
 func (l *Ledger) Convert(r *Rollout, m Membership, apps []string, hasRegions bool) *Change {
 	taken := r.Spec.Apps
 	if r.IsMain() {

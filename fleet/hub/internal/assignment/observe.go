@@ -92,8 +92,8 @@ func (l *Ledger) Observe(s *sites.Seat) *Site {
 	return out
 }
 
-// unsettledApps lists the apps that a site does not simply run as assigned. Nearly all rollouts have none of them, and
-// can skip the site's reports. The list may hold duplicates.
+// unsettledApps lists the apps that a site does not simply run as assigned, possibly with duplicates. Nearly all
+// rollouts have none of these apps, and can skip the site's reports.
 func unsettledApps(s *sites.Seat) (apps []string) {
 	reported := 0
 	for i, a := range s.Apps {
@@ -130,7 +130,8 @@ func (l *Ledger) progressOf(s *sites.Seat, r *Rollout, unsettled bool) progress 
 		p.suspects = strings.Join(r.suspectsAt(s), ",")
 	}
 	p.retry, p.renewedAt = r.retryAt(s)
-	if p.retry == retrySent && p.verdict != rollout.Healthy { // the report is about the attempt before
+	// The site has not accepted the retry yet, so its report is about the attempt before.
+	if p.retry == retrySent && p.verdict != rollout.Healthy {
 		p.verdict = rollout.Changing
 	}
 	p.trade.Search = searchAt(s, r, &p)
@@ -147,8 +148,9 @@ func (l *Ledger) progressOf(s *sites.Seat, r *Rollout, unsettled bool) progress 
 	return p
 }
 
-// deadlineAt returns when a site began to change the rollout's own apps, so that the pushes of other apps do not extend
-// the deadline. It returns the zero time if only the site's last assignment can tell.
+// deadlineAt returns when a site began to change the rollout's own apps. Each push of another app assigns the site
+// anew, and would extend a deadline that counted from the last assignment. It returns the zero time if nothing but the
+// last assignment is known.
 func (r *Rollout) deadlineAt(s *sites.Seat, given time.Time) time.Time {
 	if given.IsZero() || s.Edited || (!Accepted(s) && s.ChangedApps == nil) {
 		return time.Time{}
@@ -175,6 +177,7 @@ func (s *Site) Affects(before *Site, r *Rollout, i int) bool {
 	if s.rollouts[i].staging != (staging{}) && !s.beganAt.Equal(before.beganAt) {
 		return true
 	}
-	// Every app has a finished owner, and in a large fleet some site is always connecting.
+	// In a large fleet some site is always connecting, and most active rollouts are finished. Those need no step when a
+	// healthy site comes or goes.
 	return s.presence != before.presence && (!r.Status.State.Final() || !s.Healthy(i))
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/atollhq/atoll/fleet/rollout"
 )
 
-// ReasonAwaitsTurn is the reason for which a region holds a change that has started at the parent. Such a rollout leaves
-// the region's queue while it is held, or the next queued change would replace it. The text is part of the protocol.
+// ReasonAwaitsTurn is the reason with which a region holds a change that has started at the parent, until the region's
+// turn comes. If that rollout stayed queued, the next queued change would replace it, so it starts although it is held.
+// The text is part of the protocol.
 const ReasonAwaitsTurn = "waits for earlier regions"
 
-// Queued reports whether the rollout has yet to take its apps over from their owner.
+// Queued reports whether the rollout has yet to take its apps over from their current rollout.
 func (r *Rollout) Queued() bool { return r.change().Queued }
 
 // InProgress reports whether the rollout is neither finished nor stopped, so that a newer change can wait for it.
@@ -20,9 +21,9 @@ func (r *Rollout) InProgress() bool {
 	return r.AwaitsParent || (!r.Status.State.Final() && !r.Policy.Stopped())
 }
 
-// decideQueued starts a queued rollout once the owner of its apps has finished or is stopped.
+// decideQueued starts a queued rollout once the current rollout of its apps has finished or is stopped.
 func (l *Ledger) decideQueued(r *Rollout, now time.Time) Step {
-	current := l.CurrentRollout(r.Apps[0]) // apps with different owners are queued separately
+	current := l.CurrentRollout(r.Apps[0]) // apps with different current rollouts are queued separately
 	st := rollout.Status{State: rollout.Waiting, Waves: make([]rollout.WaveState, len(r.Policy.Waves))}
 	switch {
 	case r.Policy.Undo:
@@ -58,8 +59,8 @@ func (l *Ledger) decideQueued(r *Rollout, now time.Time) Step {
 	return Step{Status: st}
 }
 
-// InStepOrder yields the active rollouts with their indexes, the queued ones last: those depend on what the steps of the
-// owners have just found.
+// InStepOrder yields the active rollouts with their indexes. Whether a queued rollout may start depends on the step of
+// the rollout before it, so the queued ones come last.
 func (l *Ledger) InStepOrder(yield func(int, *Rollout) bool) {
 	for _, queued := range []bool{false, true} {
 		for i, r := range l.Active {

@@ -7,15 +7,16 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// A site that has rolled back several apps for its trade tries all of them again, as they are assigned, once one of
-// them changes. So that assignment must hold no stopped content: the site could close for the same fault again, and
-// would vouch for a combination that no other site gets. From wire.CapabilitySearch on, a site keeps owners apart.
+// When a site stops trading, it may roll back several apps together. Once one of them changes, the site applies all of
+// them again as they are assigned. That assignment must hold no stopped content: the site could close for the same
+// fault again, and would vouch for a combination that no other site gets. From wire.CapabilitySearch on, a site does
+// this separately for the platform's apps and for each team's.
 
 // ContentReader returns the content of a release, or nil if there is no such release.
 type ContentReader func(release string) (Bundles, error)
 
-// Reapplied lists the apps that a site has rolled back for its trade, and may try again when some of its apps change.
-// The hub cannot tell which pushes reached a site together, so the list has all such apps of the same owner.
+// Reapplied lists the apps that a site has rolled back for its trade, and may apply again when some of its apps change.
+// The hub cannot tell which pushes reached a site together, so the list has all such apps of the same team.
 func (l *Ledger) Reapplied(s *sites.Seat, changes func(app string) bool) (apps []string) {
 	for _, st := range s.States {
 		corrects := func(other sites.AppState) bool {
@@ -38,8 +39,8 @@ func (l *Ledger) teamOf(app string) string {
 	return r.appsTeam()
 }
 
-// withdrawStopped changes a, the assignment by r, so that the stopped apps that the site would try again are at their
-// approved release. A gate would not do: an app waits for a dependency that is withheld.
+// withdrawStopped changes a, the assignment by r, so that each stopped app that the site would apply again is at its
+// approved release. Withholding the app with a gate would not do, because the apps that depend on it would wait for it.
 func (l *Ledger) withdrawStopped(s *sites.Seat, r *Rollout, a, approved Assignment, contentOf ContentReader) error {
 	held := func(r *Rollout) bool { return r != nil && r.Policy.Hold }
 	for _, app := range l.Reapplied(s, r.Assesses) {

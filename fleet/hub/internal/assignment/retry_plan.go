@@ -33,7 +33,8 @@ func (n *retryResults) add(healthy, failed bool) {
 	}
 }
 
-// stops applies the halt rule, without minSites: these sites have all failed once before.
+// stops applies the halt rule to a retry. All of these sites have failed once before, so the rule does not wait for
+// minSites.
 func (n retryResults) stops(halt rollout.Halt) bool {
 	return n.failed > 0 && ((halt.Failures > 0 && n.failed >= halt.Failures) ||
 		(halt.FailedPercent > 0 && n.failed*100 >= halt.FailedPercent*(n.trying+n.healthy+n.failed)))
@@ -92,7 +93,9 @@ func (all Sites) planRetries(r *Rollout, i int, step *Step, now time.Time) {
 		case !r.overrides() && !openings.OpensWithin(windows, 0):
 			waiting++
 			step.Next = Earlier(step.Next, openings.Next(windows))
-		case limit > 0 && busy >= limit && failed[s.name]: // a site that searches has its slot already
+		case limit > 0 && busy >= limit && failed[s.name]:
+			// A site that is still searching counts as changing, and occupies a slot already. Only a failed one needs a
+			// free slot.
 			waiting++
 		default:
 			step.Retry = append(step.Retry, s.name)

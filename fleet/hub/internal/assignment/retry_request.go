@@ -14,9 +14,10 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// A user's retry passes three places. Admission lists the sites in the rollout's spec, so that a site which fails later
-// is not affected. When a site's turn comes, the request is copied to the site's terms, where it stays as the record that
-// it was sent. The site remembers the last request that it has carried out.
+// A user can ask sites that have rolled a release back to try it again. The request is recorded in three places.
+// Admission lists the sites in the rollout's spec, so that a site which fails later is not affected. When a site's turn
+// comes, the request is copied to the site's terms, where it stays as the record that it was sent. The site remembers
+// the last request that it has carried out.
 
 // The reasons why a site cannot retry a release.
 var (
@@ -44,7 +45,8 @@ func (r *Rollout) CheckRetry(s *sites.Seat, named bool) error {
 	return nil
 }
 
-// rolledBackAt also holds if the earlier release is not healthy either, and while a search has taken the release back.
+// rolledBackAt reports whether a site has taken one of the rollout's apps back. That includes an app whose earlier
+// release is not healthy either, and one that a search has taken back for now.
 func (r *Rollout) rolledBackAt(s *sites.Seat) bool {
 	return slices.ContainsFunc(s.States, func(st sites.AppState) bool {
 		runsEarlier := st.Bundle != "" && st.Bundle != st.Wanted
@@ -95,7 +97,9 @@ func (l *Ledger) RetryTerms(s *sites.Seat, r *Rollout, now time.Time) (t sites.T
 	if asked.Terms.Retries == nil {
 		asked.Terms.Retries = map[string]sites.Retry{}
 	}
-	for _, app := range r.Apps { // all of them: the report of a site that has just reconnected may be old
+	// A site that has just reconnected may not have reported yet which apps it has rolled back, so the request names
+	// all.
+	for _, app := range r.Apps {
 		asked.Terms.Retries[app] = sites.Retry{RequestedAt: r.Spec.Retries[s.Site].Unix(), SentAt: now.Unix(), After: s.Generation}
 	}
 	return l.currentTerms(&asked), true

@@ -1,8 +1,3 @@
-// Package ledger derives from the stored rollouts what is approved, how each site is doing, and what a site is to be
-// assigned.
-//
-// The package does no I/O and reads no clock. Package draft decides which rollouts a release gets, and package rollout
-// which sites go next; ../../DESIGN.md shows how the three fit together.
 package assignment
 
 import (
@@ -22,8 +17,8 @@ import (
 const (
 	// LabelRelease marks the rollouts that the hub created for some apps. Its value is the release.
 	LabelRelease = "fleet.atoll.dev/release"
-	// LabelEmptyRelease takes the place of LabelRelease on a rollout without apps. Clients before 0.5 would take such a
-	// rollout with LabelRelease for the end of all older ones, and refuse to steer those.
+	// LabelEmptyRelease takes the place of LabelRelease on a rollout without apps. Clients before 0.5 assume that a
+	// newer rollout with LabelRelease supersedes all older ones, and would refuse to steer those.
 	LabelEmptyRelease = hubapi.LabelEmptyRelease
 	// AnnotationSteeredBy names the user who last changed a rollout's spec. The hub removes it when it halts a rollout.
 	AnnotationSteeredBy = "fleet.atoll.dev/steered-by"
@@ -66,10 +61,11 @@ type Rollout struct {
 	// New fills in the next fields.
 	Apps     []string          // that the rollout still has, sorted
 	Replaced map[string]string // the rollout that took each other app
-	// BackOnly means that the undo's target was never approved. Only sites that are past the target get it.
+	// BackOnly is set for an undo in a fleet where no release was ever approved. Its target is untried too, so only the
+	// sites that have a later release get it.
 	BackOnly     bool
 	undoTargets  map[string]string // by app
-	namesRelease bool              // the rollout gives all sites its release's name
+	namesRelease bool              // this is the newest started main rollout, which sets Assignment.Release
 	layout       *layout
 
 	// SetMembers fills in the next fields.
@@ -93,7 +89,7 @@ func ReleaseNumber(release string) (n int64, ok bool) {
 	return n, err == nil && ReleaseName(n) == release
 }
 
-// older reports whether release a came before b. No release comes before all.
+// older reports whether release a came before b. "" comes before every release.
 func older(a, b string) bool { return len(a) < len(b) || (len(a) == len(b) && a < b) }
 
 func newer(a, b string) string {
@@ -133,10 +129,12 @@ func FromObject(o *api.Rollout, exists func(release string) bool) *Rollout {
 		FailedApps: o.Status.FailedApps, shownReplaced: len(o.Status.Replaced), legacy: legacyOf(o),
 		parentStop: o.Annotations[AnnotationParentStop] != "", ResourceVersion: o.ResourceVersion, Created: o.CreationTimestamp.Time,
 	}
-	if r.Restarted() != o.Status.Restarted { // the status is that of the waves before
+	// The waves were edited after the status was written, so its progress no longer applies.
+	if r.Restarted() != o.Status.Restarted {
 		r.Status.Wave, r.Status.Waves = 0, nil
 	}
-	// Any later change of the spec is a decision about this rollout itself, and raises the generation.
+	// A rollout may be created stopped because it repeats stopped content. Once anybody has changed its spec, which
+	// raises the generation, a stop is a decision about this rollout itself.
 	r.Repeats = o.Generation <= 1 && (o.Annotations[AnnotationRepeats] != "" || startedStopped(o))
 	r.AwaitsParent = o.Annotations[AnnotationParentStop] == "wait" && r.SteeredBy == "" && r.Status.State != rollout.Halted
 	r.Policy = PolicyOf(o.Spec, r.Status.State)
@@ -210,8 +208,8 @@ func (r *Rollout) Target() string {
 	return r.Spec.Release
 }
 
-// TargetOf returns the release of an app that the rollout assigns. Of the releases with its content that is the newest,
-// whose rendering is cached.
+// TargetOf returns the release of an app that the rollout assigns. Several releases may have the same content of the
+// app. Then it returns the newest, whose rendering is cached.
 func (r *Rollout) TargetOf(app string) string {
 	if r.Policy.Undo {
 		return r.undoTargets[app]
@@ -219,8 +217,8 @@ func (r *Rollout) TargetOf(app string) string {
 	return r.layout.spans[app].last
 }
 
-// targetIn is TargetOf for a site with some assignment. If no version of an app was ever approved, because the very
-// first release was stopped, an undo neither takes the app from sites that have it nor gives it to others.
+// targetIn is TargetOf for a site with some assignment. If the fleet's very first release was stopped, no version of an
+// app was ever approved. An undo then neither takes the app from sites that have it nor gives it to others.
 func (r *Rollout) targetIn(a Assignment, app string) string {
 	fallback := r.Spec.Undo
 	if !r.IsConverted() {
@@ -294,8 +292,9 @@ func (r *Rollout) GivenAt(s *sites.Seat) time.Time {
 	return time.Time{}
 }
 
-// StillValid reports whether a step that was decided for r may be carried out: no newer release has rollouts, and
-// stored, a fresh read of r, is steered in the same way. stored is nil if the rollout was deleted.
+// StillValid reports whether a step that was decided for r may still be carried out. Steps are decided without the
+// lock, so a push or a user may have come in between. stored is a fresh read of r, or nil if r was deleted, and
+// rolledOut is the newest release that has rollouts now.
 func (l *Ledger) StillValid(r, stored *Rollout, rolledOut string) bool {
 	return stored != nil && !older(l.Newest(), rolledOut) && stored.Spec.Undo == r.Spec.Undo &&
 		stored.Spec.Override == r.Spec.Override && r.Policy.Same(stored.Policy) && r.sameRetries(stored)

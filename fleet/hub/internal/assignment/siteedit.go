@@ -9,8 +9,9 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// The edit of one site takes no app from its owner, so its rollout cannot assign older versions. A hold or an undo
-// withdraws the edit instead: all releases then render the site as it was before.
+// A push that only edits one site gets a rollout without apps. Each app keeps its current rollout, so the edit's
+// rollout cannot assign older versions. A hold or an undo withdraws the edit instead: all releases then render the site
+// as it was before.
 
 // EditedSite returns the site whose edit is all that the rollout's release changes, or "".
 func (r *Rollout) EditedSite() string { return r.change().Site }
@@ -20,8 +21,8 @@ func (r *Rollout) IsEditAfter(release int64) bool {
 	return r.EditedSite() != "" && r.Change.Follows == ReleaseName(release)
 }
 
-// CanHoldEdit reports whether a hold may still keep the edit from its site. Later on, an app that waits at the site
-// may be waiting for another change.
+// CanHoldEdit reports whether a hold may still keep the edit from its site. After a later push, or once the site has
+// been healthy with the edit, an app that waits there may be waiting for another change.
 func (r *Rollout) CanHoldEdit() bool { return r.IsActive() && r.PeakHealthy == 0 }
 
 // WithdrawsEdit decides whether the edited site s is to be without the edit. withdrawn is whether it is so now.
@@ -62,8 +63,8 @@ func (l *Ledger) ReassignEdited(s *sites.Seat, r *Rollout, now time.Time) (a Ass
 	return a, true
 }
 
-// overriddenByEdit lists the apps whose waiting edit an administrator lets skip the site's windows. The override must
-// not activate a version that another rollout keeps back or has yet to approve.
+// overriddenByEdit lists the apps whose waiting edit an administrator lets skip the site's windows. Activating an app
+// also activates its assigned version, so apps that another rollout keeps back or has yet to approve are left out.
 func (l *Ledger) overriddenByEdit(s *sites.Seat) (apps []string) {
 	for _, r := range l.Active {
 		if !r.Spec.Override || r.EditedSite() != s.Site || r.Policy.Stopped() || r.PeakHealthy > 0 || !Eligible(s) {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// MaxInFlight limits the assignments that sites have not accepted yet. Rows are written much faster than sites
-	// fetch them; without a limit, thousands of sites would start a release long after it was held.
+	// MaxInFlight limits the assignments that sites have not accepted yet. The hub writes assignments much faster than
+	// sites fetch them. Without a limit, thousands of sites would start a release long after it was held.
 	MaxInFlight = 1000
 	// ackTimeout is how long an assignment counts as in flight.
 	ackTimeout = 10 * time.Second
@@ -69,7 +69,9 @@ func (all Sites) Decide(l *Ledger, i int, now time.Time) Step {
 	names, input, opens := all.planInput(r, i, now, buffers)
 	actions := rollout.Plan(r.Policy, r.Status, input, now)
 	byRule := r.Policy.Hold && r.SteeredBy == "" && !r.Repeats && !r.parentStop
-	if byRule && actions.Status.State == rollout.Done { // a crash may have come between a late halt's hold and its status
+	// A rollout that is done can still halt. The hub writes the hold before the status, and may have crashed in
+	// between. Planning again without the hold finds the halt once more.
+	if byRule && actions.Status.State == rollout.Done {
 		unheld := r.Policy
 		unheld.Hold = false
 		if again := rollout.Plan(unheld, r.Status, input, now); again.Hold {
@@ -91,7 +93,8 @@ func (all Sites) Decide(l *Ledger, i int, now time.Time) Step {
 	}
 	if halted := step.Status.State == rollout.Halted; halted || (r.Policy.Hold && !r.Policy.Undo) {
 		for name, s := range all {
-			// A hold needs this only for older sites; Terms withholds the release from the others.
+			// A halt takes the release back from every site that has not accepted it. After a hold, Terms withholds the
+			// release from sites that stage, so only older sites need that.
 			if s.rollouts[i].unaccepted && s.eligible && (halted || !s.stages) && !editedSinceStop(step.Status, s.edited, s.assignedAt) {
 				step.Revert = append(step.Revert, name)
 			}
@@ -138,7 +141,7 @@ func Earlier(a, b time.Time) time.Time {
 // planBuffers are reused, because each decision of each rollout needs a few hundred bytes for every site.
 type planBuffers struct {
 	names    []string
-	observed []*Site // parallel to names: in a large fleet the lookups are most of a decision
+	observed []*Site // parallel to names; saves map lookups, which dominate in a large fleet
 	input    []rollout.Site
 }
 
@@ -159,8 +162,8 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time, b *planBuffers) (na
 		if members == len(all) {
 			break
 		}
-		// A site with no assignment gets the approved release instead. An assigned site without the rollout's apps says
-		// nothing about them.
+		// Two kinds of site are left out. One without any assignment gets the approved release instead. One that has
+		// the release but none of the rollout's apps says nothing about them.
 		if _, member := r.Wave[name]; !member && !s.empty && !(s.rollouts[i].assigned && s.rollouts[i].unrelated) {
 			names = append(names, name)
 		}
@@ -177,7 +180,8 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time, b *planBuffers) (na
 			wave = r.Wave[name]
 		}
 		p := s.rollouts[i]
-		// A new name would take a site that is ahead back to the hub's backup, outside all waves.
+		// After a restore of the hub, a site may be ahead of the backup. Any new assignment, even one that only changes
+		// the release's name, would take it back to the backup outside all waves.
 		leftAlone := !s.eligible || (s.ahead && p.assigned) || (s.restored && r.IsEmpty())
 		input[n] = rollout.Site{
 			Wave: wave, Reachable: s.reachable, Since: s.since, Held: leftAlone,
@@ -187,7 +191,9 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time, b *planBuffers) (na
 		if p.assigned {
 			input[n].ToldAt = later(input[n].ToldAt, later(s.beganAt, p.renewedAt))
 		}
-		if p.busy && s.reachable { // the pushes of other apps must not prolong the slot
+		// The site occupies a slot until its deadline. A push of another app assigns the site anew, and must not extend
+		// that time.
+		if p.busy && s.reachable {
 			input[n].ToldAt = Earlier(s.assignedAt, r.Created)
 		} else if p.busy {
 			input[n].ToldAt = s.since
@@ -211,8 +217,8 @@ func (all Sites) capacity(p rollout.Policy, now time.Time) int {
 	return max(free, 0)
 }
 
-// TakeUnassigned returns the sites that have nothing and should get the approved release, each once per observation.
-// It leaves out the members of a main rollout that is done, which that rollout assigns itself.
+// TakeUnassigned returns the sites that have no assignment and should get the approved release. It returns a site once
+// for each observation. A main rollout that is done assigns its own members, so those are left out.
 func (all Sites) TakeUnassigned(l *Ledger) (names []string) {
 	if l.Approved().Empty() {
 		return nil

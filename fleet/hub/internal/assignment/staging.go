@@ -14,7 +14,7 @@ import (
 // that activates whatever it is assigned, or has done so.
 type staging struct {
 	stage       rollout.Stage
-	untold      bool // assigned, and still needs its turn
+	untold      bool // the site is assigned the release, and still needs its turn
 	queue       bool // see rollout.Site.Queue
 	needsWindow bool // its turn comes only in an open window
 	notReady    bool // its turn cannot come yet, by its own report
@@ -66,9 +66,12 @@ func keptBack(s *sites.Seat, app string) bool {
 	return (mark == wire.ActivateQueued || mark == wire.ActivateWithheld) && !activated(s, app)
 }
 
-// whileQueued observes a site that waits for its turn. One staged app is enough for that, so that an image which never
-// arrives keeps no other app waiting. An app whose staging has failed takes its turn too, and fails in it: counted
-// earlier, all such failures would come before the first success, and a single one would halt a large wave.
+// whileQueued observes a site that waits for its turn.
+//
+// An image may never arrive, and must not keep the other apps waiting. So the site is ready once one app is staged.
+//
+// Staging fails sooner than any site can succeed. If such failures counted at once, a single one would halt a large
+// wave. So an app whose staging has failed takes its turn too, and fails in it.
 func (r *Rollout) whileQueued(s *sites.Seat, gated []string) staging {
 	out := staging{stage: rollout.Staged, untold: true, needsWindow: !r.overrides(), notReady: !r.overrides()}
 	for _, app := range gated {
@@ -87,7 +90,8 @@ func (r *Rollout) whileQueued(s *sites.Seat, gated []string) staging {
 	return out
 }
 
-// whileTold observes a site that has had its turn. If it waits all the same, it is queued again and frees its slot.
+// whileTold observes a site that has had its turn. The site may still be waiting, as when its window has closed. It is
+// then queued again, and frees its slot.
 func (r *Rollout) whileTold(s *sites.Seat) staging {
 	if s.Accepted < s.Generation || !slices.ContainsFunc(s.States, func(st sites.AppState) bool { return st.Wait != "" }) {
 		return staging{}
@@ -105,7 +109,8 @@ func (r *Rollout) whileTold(s *sites.Seat) staging {
 			paused = paused || (st.Paused && s.Terms.Gates[st.App].Activation != wire.ActivateNow)
 		case st.Wait == wire.WaitDependency:
 			depends = true
-		case st.Wait == wire.WaitQueued, st.Wait == wire.WaitExpired: // for a moment, while the site asks the hub
+		case st.Wait == wire.WaitQueued, st.Wait == wire.WaitExpired:
+			// This lasts only a moment, while the site asks the hub.
 			return staging{}
 		case st.Wait != "":
 			waits, wrongClock = true, wrongClock || st.Wait == wire.WaitClock
@@ -116,10 +121,13 @@ func (r *Rollout) whileTold(s *sites.Seat) staging {
 	// The rollout has no say in when the edit of a site is activated.
 	queue := !s.Edited && !r.Policy.Undo && !r.Spec.Override
 	switch {
-	case downloads: // an override gives a paused site another turn, whose terms let it download
+	case downloads:
+		// The site does not download over its backup link. With an override it gets another turn, whose terms let it
+		// download.
 		return staging{stage: rollout.Staging, queue: queue, stuck: true, untold: paused && r.overrides() && !s.Edited}
 	case waits:
-		// An exempt app that depends on a frozen one would ask for a turn each time that it is queued.
+		// An app that is exempt from a freeze may depend on a frozen one. It would ask for a new turn each time that it
+		// is queued, so it is not queued again.
 		queue = queue && (!depends || !s.Terms.Schedule.SelectsApps())
 		return staging{stage: rollout.Staged, queue: queue, untold: r.overrides() && !s.Edited, wrongClock: wrongClock}
 	case depends:
@@ -143,8 +151,8 @@ func newWindowTimes(r *Rollout, now time.Time) *windowTimes {
 }
 
 // missedWindow reports whether a site came back, or ended its hold, only after its first window in a wave had opened,
-// and has to wait for another. In a large fleet some site always does, so a wave that waited for them all would
-// never end.
+// and has to wait for another. In a large fleet some site always does. A wave that waited for all of them would never
+// end, so such a site counts as postponed.
 func (t *windowTimes) missedWindow(s *Site, p *progress, wave int) bool {
 	if wave < 0 || wave >= len(t.waves) || t.waves[wave].Now.IsZero() || t.now.OpensWithin(p.schedule, 0) {
 		return false
@@ -177,7 +185,8 @@ func (s *Site) addStaging(in *rollout.Site, r *Rollout, p *progress, times *wind
 	case st.stuck && s.paused:
 		in.Postponed = s.assignedAt
 	case !openings.OpensWithin(p.schedule, rollout.LongestWait):
-		in.Postponed = now // however long a freeze lasts, no wave passes untried because of it
+		// A freeze may last longer than a wave waits. The postponement then never ages, so that no wave passes untried.
+		in.Postponed = now
 	case s.hold != nil && s.hold.Since != nil:
 		in.Postponed = s.hold.Since.Time
 	case st.wrongClock:
@@ -202,7 +211,8 @@ func (all Sites) Stale() (names []string) {
 	return names
 }
 
-// InWindow returns the older sites with a schedule that may be assigned now. Edits that Reassign has put off are due.
+// InWindow returns the older sites with a schedule that may be assigned now. Reassign puts off the edits of such sites
+// while their window is closed, and those edits are due now.
 func (all Sites) InWindow(now time.Time) map[string]bool {
 	names, openings := map[string]bool{}, schedule.Openings{Now: now}
 	for name, s := range all {

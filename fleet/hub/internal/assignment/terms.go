@@ -15,7 +15,8 @@ import (
 // An assignment says what a site stages, and its terms say when the site may activate that. The terms are the site's
 // schedule and a gate for each app that the hub holds back or hurries. A gate lasts until the site has activated the app.
 
-// Stages reports whether a site keeps to terms. For an older site the hub keeps to the schedule, by not assigning.
+// Stages reports whether a site keeps to terms. An older site activates whatever it is assigned, so the hub assigns it
+// nothing outside its windows.
 func Stages(s *sites.Seat) bool { return s.Capability >= wire.CapabilityStaging }
 
 // Accepted reports whether a site has its current apps. It may still lack a later change of its terms.
@@ -34,8 +35,8 @@ func (l *Ledger) ScheduleOf(s *sites.Seat) *schedule.Site {
 // Terms returns the terms that a site's current assignment should have. The controller stores them if they differ.
 func (l *Ledger) Terms(s *sites.Seat) sites.Terms {
 	if !Stages(s) || Ahead(s) {
-		// A new generation would make a downgraded site activate what it had only staged, and take a site that is
-		// ahead back to the hub's backup.
+		// New terms are a new generation. A site that was downgraded would then activate what it had only staged, and
+		// one that is ahead of a restored hub would go back to the backup. So their terms stay.
 		return s.Terms
 	}
 	return l.currentTerms(s)
@@ -83,7 +84,8 @@ func setGate(t *sites.Terms, app string, gate sites.Gate) {
 // review brings one gate up to date with the rollouts and the site's reports.
 func (l *Ledger) review(s *sites.Seat, app string, gate sites.Gate) (_ sites.Gate, keep bool) {
 	st := stateOf(s, app)
-	// An upgrade of the cluster asks again before each node, so it needs its mark until it has finished.
+	// A gate normally ends when the app is activated. An upgrade of the cluster checks the gate again before each node,
+	// so ActivateNow stays while the app is progressing.
 	if activated(s, app) && (gate.Activation != wire.ActivateNow || st.State != wire.StateProgressing) {
 		return gate, false
 	}
@@ -117,13 +119,15 @@ func (l *Ledger) stoppedBeforeActivation(s *sites.Seat) (apps []string) {
 			continue
 		}
 		for _, app := range r.Apps {
-			// The site may have the content from an earlier rollout, which was not stopped itself.
+			// The site may have unapproved content from an earlier rollout, which this one has replaced and which was
+			// not stopped itself. That content is withheld too.
 			if r.Assesses(app) && l.Unapproved(s.ReleaseOf(app), app) && !activated(s, app) {
 				apps = append(apps, app)
 			}
 		}
 	}
-	// Staging can outlast the rollout that was stopped, and an undo does not reassign a suspended site.
+	// A site may still be staging content whose stopped rollout is no longer active. A suspended site also keeps undone
+	// content, because an undo does not reassign it. Both are withheld.
 	stopped := func(r *Rollout) bool { return r != nil && r.Policy.Stopped() }
 	for _, st := range s.States {
 		if (st.Wait == "" && AcceptedApp(s, st.App)) || (!l.stoppedAt(s.ReleaseOf(st.App), st.App) && !stopped(l.CurrentRollout(st.App))) {
@@ -185,7 +189,8 @@ func (l *Ledger) termsFor(s *sites.Seat, r *Rollout, a Assignment, queue bool) *
 	}
 	for _, app := range r.Apps {
 		setGate(&t, app, gate)
-		// What a connected site activates from here on is the override's doing, and its undo has to take that back.
+		// From here on, whatever a connected site activates is due to the override, and an undo has to take that back.
+		// So the jump no longer records staged content.
 		if jumps := t.Jumps[app]; !queue && len(jumps) > 0 && s.Phase == api.PhaseConnected {
 			jumps[len(jumps)-1].Staged, jumps[len(jumps)-1].StagedBundle = "", ""
 		}
@@ -202,8 +207,8 @@ func returnsTo(s *sites.Seat, app, release string) bool {
 	return older(release, s.ReleaseOf(app)) && !skipped
 }
 
-// scheduledByHub returns the schedule of a site that cannot keep to it itself, or nil. A site that runs nothing has
-// nothing to disturb.
+// scheduledByHub returns the schedule of an older site, which cannot keep to it by itself, or nil. A site that runs no
+// app yet has nothing to disturb, and may be assigned at any time.
 func (l *Ledger) scheduledByHub(s *sites.Seat) *schedule.Site {
 	if Stages(s) || len(s.States) == 0 {
 		return nil
@@ -211,8 +216,8 @@ func (l *Ledger) scheduledByHub(s *sites.Seat) *schedule.Site {
 	return l.ScheduleOf(s)
 }
 
-// outsideWindow reports whether the hub must not assign anything to an older site now. One that is offline would apply
-// the assignment whenever it returns.
+// outsideWindow reports whether the hub must not assign anything to an older site now. An offline site would apply the
+// assignment whenever it returns, so it always counts as outside its window.
 func (l *Ledger) outsideWindow(s *sites.Seat, now time.Time) bool {
 	site := l.scheduledByHub(s)
 	return site != nil && (s.Phase != api.PhaseConnected || !site.Open(now))

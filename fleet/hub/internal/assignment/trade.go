@@ -18,15 +18,17 @@ const (
 	reportDelay = 10 * time.Second
 )
 
-// tradeAt judges a rollout by a site's verdict. A current site does that itself, and reports the result as the state of
-// its apps. This covers older sites, and outages that begin late in a bake.
+// tradeAt judges a rollout by whether a site can trade. A site of today's version does that itself, and reports the
+// result as the state of its apps. The hub's judgement is for older sites, and for outages that begin late in a bake.
 func (l *Ledger) tradeAt(s *sites.Seat, r *Rollout) rollout.Trade {
 	t := s.Trade
 	if t == nil || t.Cause == wire.CauseNoApps {
 		return rollout.Trade{}
 	}
 	given := r.GivenAt(s)
-	planned := func(other *Rollout) bool { // a finished rollout stays active, and must not excuse later outages
+	// A rollout with verdict: ignore plans an outage. It stays active when it is finished, so it excuses only the
+	// changes that came before it or within its deadline.
+	planned := func(other *Rollout) bool {
 		return other.Spec.IgnoreVerdict && !other.GivenAt(s).IsZero() &&
 			(other.Number >= r.Number || other.GivenAt(s).Add(other.Policy.Deadline).After(given))
 	}
@@ -47,20 +49,24 @@ func (l *Ledger) tradeAt(s *sites.Seat, r *Rollout) rollout.Trade {
 		return rollout.Trade{UndecidedUntil: settled.Add(times.Proof)}
 	case t.StoppedAt == nil || t.StoppedAt.Time.Before(given):
 		return rollout.Trade{Closed: true}
-	case t.Search != "" || !searchEndedAt(s).Before(t.StoppedAt.Time): // the site's experiment outranks the hub's guess
+	case t.Search != "" || !searchEndedAt(s).Before(t.StoppedAt.Time):
+		// The site searches for the cause itself, or has done so, which is better evidence than the hub's guess.
 		return rollout.Trade{Closed: true}
 	}
 	// A site that has just connected may have just booted.
 	stopped, accident := t.StoppedAt.Time, s.Since
 	blamed := t.State == wire.CannotTrade && blame.PointsAtRelease(t.Cause)
-	for _, other := range l.Active { // a change that has baked is less suspect than one that has just arrived
+	// The trade may have stopped soon after another change arrived, when this one had long settled. Then the other one
+	// is suspected.
+	for _, other := range l.Active {
 		if at := other.GivenAt(s); at.After(settled.Add(r.Policy.Deadline)) && !stopped.Before(at) && stopped.Before(at.Add(other.Policy.Deadline)) {
 			blamed = false
 		}
 	}
 	for _, node := range s.Nodes {
 		if node.Since != nil && node.Since.After(stopped.Add(-times.Recovery)) {
-			// The node's time is by the site's clock, which must not postpone the decision for ever.
+			// The node's time comes from the site's clock, which may be far ahead. It is capped, or the decision could
+			// be postponed for ever.
 			accident = later(accident, Earlier(node.Since.Time, stopped.Add(r.Policy.Deadline)))
 			blamed = blamed && node.Ready
 		}

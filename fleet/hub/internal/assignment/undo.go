@@ -8,11 +8,12 @@ import (
 	"github.com/atollhq/atoll/internal/prose"
 )
 
-// A rollout without a halt rule is done, and its release approved, even if every site rolled back. Such a release is no
-// place to return to, so the default target of an undo is not always the previously approved release.
+// A rollout without a halt rule finishes, and its release is approved, even if every site rolled back. Such a release
+// is no place to return to, so the default target of an undo is not always the previously approved release.
 
-// undoTarget returns the newest approved release of an app that has not failed everywhere, and a note if that is not
-// the release approved. If all of them have failed, the target is that release and the note warns.
+// undoTarget returns the default target of an undo for an app whose approved release is approved. It steps back over
+// releases that have failed at every site, and names those in note. If every release has failed, the target is approved
+// itself, and note warns of that.
 func (l *Ledger) undoTarget(app, approved string) (target, note string) {
 	if approved == "" {
 		return l.unapprovedTarget(app)
@@ -26,7 +27,8 @@ func (l *Ledger) undoTarget(app, approved string) (target, note string) {
 		skipped = append(skipped, fmt.Sprintf("%s (failed at %s)", earlier.Spec.Release, prose.Count(earlier.Status.Failures, "site")))
 		target = l.BaselineOf(earlier, app)
 		if !older(target, earlier.since()) {
-			target = "" // an undo may name a newer release, which would lead in a circle
+			// A user may have undone a rollout to a newer release. Following such a baseline would lead in a circle.
+			target = ""
 		}
 	}
 	switch {
@@ -68,8 +70,9 @@ func (l *Ledger) unapprovedTarget(app string) (target, note string) {
 	return target, note
 }
 
-// setUndoTargets fills in where an undo takes the rollout's apps. One release name stands for the targets of all of them, and that
-// name stays the same when the rollout loses an app.
+// setUndoTargets fills in where an undo takes each of the rollout's apps. The targets may differ from app to app, but
+// spec.undo is one release name. So UndoTarget, the newest of the targets, stands for all of them. It is computed from
+// all apps of the Change, so that it stays the same when the rollout loses an app.
 func (l *Ledger) setUndoTargets(r *Rollout) {
 	if c := r.Change; !r.keepsStoredTargets() {
 		now := Change{Follows: c.Follows, Apps: map[string]Baseline{}}
@@ -110,8 +113,9 @@ func (c *Change) Targets() (previous, undo string) {
 	return previous, undo
 }
 
-// namedTarget returns where an undo to a release that a user has named takes an app. The user vouches for the main
-// rollout of that release, and not for unapproved content that the release merely contains.
+// namedTarget returns where an app goes when a user names the target of an undo. That release may also contain content
+// that other rollouts brought and never got approved. The user vouches only for its main rollout, so such an app goes
+// to the release that was approved in its place.
 func (l *Ledger) namedTarget(release, app string) string {
 	if r := l.RolloutFor(release, app); r == nil || r.Name == release || (r.Covers(app) && r.Policy.Undo) {
 		return release
@@ -127,8 +131,10 @@ func (r *Rollout) failedEverywhere() bool {
 // Record takes the status of the rollout's latest step.
 func (r *Rollout) Record(step Step) {
 	r.Status, r.FailedApps, r.retryNote = step.Status, step.FailedApps, step.RetryNote
-	heldEdit := r.Policy.Hold && r.EditedSite() != "" // its site may be healthy without the edit
-	if !r.Policy.Undo && !heldEdit {                  // the counts of an undone rollout describe the undo's target
+	// A held edit may not have reached its site, whose health then says nothing about the edit.
+	heldEdit := r.Policy.Hold && r.EditedSite() != ""
+	// After an undo, the counts describe the undo's target and not this release.
+	if !r.Policy.Undo && !heldEdit {
 		r.PeakHealthy = max(r.PeakHealthy, r.Status.Totals.Healthy-r.Status.Unaffected.Healthy)
 	}
 }

@@ -20,8 +20,9 @@ type Amendment struct {
 	Members *assignment.Membership
 }
 
-// findAmendments must run after findChanged. An app whose strategy now differs from that of the other apps in its
-// rollout counts as changed, because it needs a rollout of its own.
+// findAmendments finds the unfinished rollouts whose strategy the release edits, and must run after findChanged. The
+// edit may give an app another strategy than the other apps of its rollout. That app then needs a rollout of its own,
+// so it counts as changed.
 func (b *builder) findAmendments() (all []Amendment, err error) {
 	for _, r := range b.Ledger.Active {
 		var staying []*repo.App
@@ -55,7 +56,8 @@ func (b *builder) findAmendments() (all []Amendment, err error) {
 	return all, nil
 }
 
-// redraw puts a rollout's sites into other waves. Those that have the change come first, so that no more are exposed.
+// redraw puts a rollout's sites into other waves. Some sites have the change already. They come first, so that the new
+// first waves expose no further site.
 func (b *builder) redraw(r *assignment.Rollout, strategy repo.Strategy) (*assignment.Membership, error) {
 	err := b.loadMembers(r)
 	if err != nil {
@@ -78,7 +80,8 @@ func (b *builder) redraw(r *assignment.Rollout, strategy repo.Strategy) (*assign
 
 func (b *builder) candidate(s *sites.Seat) rollout.Candidate {
 	if declared := b.Fleet.Site(s.Site); declared != nil {
-		s.Labels = declared.Labels // while a push is being checked, the row still has the old labels
+		// While a push is being checked, the site's row still has the old labels.
+		s.Labels = declared.Labels
 	}
 	return rollout.Candidate{Name: s.Site, Labels: s.Labels, Cohorts: b.Cohorts.Of(s.Site, s.Labels), Away: s.Phase != api.PhaseConnected}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// An app has changed if the release differs from the one before. What sites still lack of earlier changes is the
-// business of those changes' rollouts.
+// An app has changed if the release differs from the one before. Sites may still lack earlier changes, but the rollouts
+// of those changes see to that.
 
 // findChanged fills in b.before, b.changed, b.edited and b.onlySite.
 func (b *builder) findChanged() error {
@@ -58,7 +58,8 @@ func (b *builder) change(apps ...string) {
 	}
 }
 
-// readDefinitions renders the previous release if an older hub made that release without definitions.
+// readDefinitions fills in b.before. An older hub stored no definitions with its releases, so the previous release may
+// have to be rendered again.
 func (b *builder) readDefinitions() (err error) {
 	previous := b.Ledger.Newest()
 	b.before, err = b.State.Definitions(previous)
@@ -102,7 +103,9 @@ func (b *builder) previousFleet() *repo.Fleet {
 func (b *builder) redefines(app *repo.App) bool {
 	before, existed := b.before.Apps[app.Name]
 	after := b.after.Apps[app.Name]
-	if app.TeamName() != b.Pusher { // only its owner's push builds an app's unused variants
+	// Only a push by the app's owner builds its unused variants, so another owner's push carries the earlier ones
+	// forward.
+	if app.TeamName() != b.Pusher {
 		after.Unused = before.Unused
 		b.after.Apps[app.Name] = after
 	}
@@ -193,7 +196,8 @@ func differingApps(before, after []render.AppAt) (apps []string) {
 	return slices.AppendSeq(apps, maps.Keys(gone))
 }
 
-// compareOtherSites goes by the files alone, because a parent does not render for its regions' sites.
+// compareOtherSites finds the edits of regions' sites. A parent does not render for those, so it compares their files
+// alone.
 func (b *builder) compareOtherSites(files map[string]bool) {
 	for _, site := range b.Fleet.OtherSites {
 		if !files[site.Name] {
@@ -227,7 +231,8 @@ func (b *builder) isStranded(s *sites.Seat) bool {
 	})
 }
 
-// changeSettledApps lets even an empty commit take stranded sites back to what the hub has, in waves.
+// changeSettledApps is for a commit that changes nothing while some sites are stranded. It counts the pusher's settled
+// apps as changed, so that their rollouts take those sites back to what the hub has, in waves.
 func (b *builder) changeSettledApps() {
 	for _, app := range b.Fleet.Apps {
 		if current := b.Ledger.CurrentRollout(app.Name); app.TeamName() == b.Pusher && (current == nil || current.Approves()) {

@@ -25,10 +25,10 @@ type appDiff struct {
 	name    string
 	changes bool // the site gets a different bundle or different values
 	failed  bool // the site has already failed with exactly this content
-	awaited bool // the site is in the waves of the app's unfinished owner
-	trying  bool // and has unapproved content
+	awaited bool // the site is in the waves of the app's current rollout, which is unfinished
+	trying  bool // the site is awaited, and has unapproved content
 	exposed bool // the site runs unapproved content, or did until an undo
-	untried bool // the site is to get something else than the unfinished owner has for it
+	untried bool // the site is to get something other than that rollout has for it
 }
 
 // diffSites compares each eligible site's assignment with the changed apps.
@@ -70,7 +70,8 @@ func (b *builder) diffSites(plan *Plan) error {
 
 func (b *builder) diffApps(s *sites.Seat, rendered []render.AppAt, apps []string, unfinished map[string]*assignment.Rollout) (diffs []appDiff) {
 	changed, failed := changedApps(s, rendered, b.changed), failedApps(s, rendered)
-	// The site judges these apps anew, so it belongs to their waves and its result counts.
+	// The site has rolled these apps back for its trade, and will apply them again with this change. So it belongs to
+	// their waves, and its result counts.
 	reapplied := b.Ledger.Reapplied(s, func(app string) bool { return slices.Contains(changed, app) })
 	for _, app := range apps {
 		d := appDiff{name: app, failed: slices.Contains(failed, app) && !slices.Contains(reapplied, app)}
@@ -128,7 +129,8 @@ func changedApps(s *sites.Seat, rendered []render.AppAt, among map[string]bool) 
 	}
 	var changed []string
 	if !ahead && slices.EqualFunc(s.Apps, rendered, func(had sites.ToldApp, a render.AppAt) bool { return had.App == a.App }) {
-		for i, a := range rendered { // as at nearly every site, which then needs no map
+		// Nearly every site keeps its list of apps, and needs no map.
+		for i, a := range rendered {
 			if differs(a, s.Apps[i].Bundle) {
 				changed = append(changed, a.App)
 			}

@@ -49,15 +49,15 @@ type Input struct {
 	State    State
 	Windows  *schedule.Set // as they are with this release
 	Now      time.Time
-	// Pusher is the team whose commit has changed, or "" for the platform. What the platform's commit does to a team's
-	// apps, such as taking them from a site, is not for the team to hold or undo.
+	// Pusher is the team whose commit has changed, or "" for the platform. A commit of the platform can change a team's
+	// apps too, as by taking them from a site. The team may not hold or undo such a rollout.
 	Pusher string
 	// Regions is set at a parent, whose own sites do not show all that a commit changes.
 	Regions bool
 	// Mirror returns, at a parent, what it knows of a region's site, or nil if no region has the site.
 	Mirror func(site string) *repo.Site
-	// Parent names, at a region, the parent's rollout of each app. A region skips releases, and must not join changes
-	// that the parent steers separately.
+	// Parent names, at a region, the parent's rollout of each app. A region skips releases, and so may get several
+	// changes in one. The parent steers those separately, so they must not be joined in one rollout.
 	Parent map[string]string
 }
 
@@ -71,8 +71,8 @@ type Plan struct {
 	Site string
 	// Ahead and MaybeAhead count the connected and the offline sites that are assignment.Ahead.
 	Ahead, MaybeAhead int
-	// Warnings name earlier releases that could not be read. They are not errors, because the commit that repairs the
-	// cause must get in.
+	// Warnings name earlier releases that could not be read. As errors they would also refuse the commit that repairs
+	// the cause.
 	Warnings []error
 
 	timings     []*timing
@@ -88,11 +88,11 @@ type Draft struct {
 	kin
 
 	main          bool
-	teamSteers    bool            // unless Repeats decides that
-	sharesContent bool            // with Behind
-	stop          assignment.Stop // of Repeats
+	teamSteers    bool            // the team may steer the rollout; ignored if Repeats is set
+	sharesContent bool            // it brings some sites the same content as Behind
+	stop          assignment.Stop // how Repeats has stopped the content
 	change        *assignment.Change
-	assessed      []string // of the edit of one site
+	assessed      []string // the apps that the edit of one site changes
 	members       []string
 	wave          map[string]int
 	knownFailures map[string][]string
@@ -118,7 +118,7 @@ type builder struct {
 	diffs     []siteDiff
 	changedAt map[string][]string // the sites that get something new
 	kept      map[string]bool     // some site has the app as the release brings it
-	reverts   map[string]bool     // the sites that the owner has yet to reach would get nothing new
+	reverts   map[string]bool     // the sites that the current rollout has yet to reach would get nothing new
 }
 
 // Build drafts the rollouts of a release.

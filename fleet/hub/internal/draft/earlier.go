@@ -91,8 +91,9 @@ func (b *builder) describeReplaced(r *assignment.Rollout, apps []string) string 
 		text, attempts, app, b.Now.Sub(began).Round(time.Second))
 }
 
-// describeCarried warns if a new attempt contains the stopped change of r. App files and site files often have different
-// authors, and the hub cannot tell whether one is the fix of the other. What cannot be read only costs the warning.
+// describeCarried warns if a new rollout of an app also contains the change that r has stopped. That happens when one
+// commit has changed the app's files and the next the site files, or the reverse. Those often have different authors,
+// and the hub cannot tell whether the second is the fix. If an earlier release cannot be read, there is no warning.
 func (b *builder) describeCarried(plan *Plan, r *assignment.Rollout, app string) string {
 	stop := b.Ledger.StopOf(r, app)
 	if stop == "" || slices.ContainsFunc(plan.Drafts, func(d *Draft) bool { return d.Repeats != nil && slices.Contains(d.Apps, app) }) {

@@ -15,7 +15,9 @@ type kin struct {
 	Behind  *assignment.Rollout // must finish first
 	owner   string              // the team whose apps these are
 	parent  string              // at a region, the parent's rollout
-	scope   string              // see schedule.Set.Scope; the waves of an exempt app must not wait for a frozen one
+	// scope separates apps with different windows and freezes, so that the waves of an exempt app do not wait for a
+	// frozen one. See schedule.Set.Scope.
+	scope string
 }
 
 // group drafts a rollout for each set of changed apps that can move together. Removing an app is a change like any other.
@@ -51,8 +53,8 @@ func appOf(fleet *repo.Fleet, name string) *repo.App {
 	return nil
 }
 
-// changedApps lists the removed apps last, so that a rollout is named after an app that exists. They are as the previous
-// release had them, for the waves in which they go.
+// changedApps lists the changed apps. A rollout is named after its first app, so the removed apps come last. Those are
+// as the previous release had them, and so are removed in the waves of their old strategy.
 func (b *builder) changedApps() []*repo.App {
 	apps := slices.DeleteFunc(slices.Clone(b.Fleet.Apps), func(app *repo.App) bool { return !b.changed[app.Name] })
 	for _, name := range slices.Sorted(maps.Keys(b.changed)) {
@@ -63,10 +65,11 @@ func (b *builder) changedApps() []*repo.App {
 	return apps
 }
 
-// waitsFor reports whether a change with overlap: queue has to wait. A revert does not: the owner would first bring all
-// sites what the author has just taken back.
+// waitsFor reports whether a change with overlap: queue has to wait for the app's current rollout. A commit that
+// reverts that rollout's change does not wait, or all sites would first get what the author has just taken back.
 func (b *builder) waitsFor(current *assignment.Rollout, app string) bool {
-	// An owner that is done in a region may be in progress at the parent, whose undo must still find it.
+	// A rollout that is done in a region may still be in progress at the parent. The parent may undo it, so it has to
+	// stay current.
 	return current != nil && (current.InProgress() || (b.Parent[app] != "" && current.Approves())) && !b.reverts[app]
 }
 
@@ -77,7 +80,8 @@ func (b *builder) withMain(drafts []*Draft) []*Draft {
 	for _, d := range drafts {
 		fits := d.owner == "" && d.Repeats == nil && d.Strategy.Same(b.Fleet.Strategy)
 		if d.parent != "" && d.parent != b.Seed && b.Ledger.Newest() != "" {
-			continue // at the parent, the release's name stands for another change
+			// The parent has this change under another name, and uses this release's name for another change.
+			continue
 		}
 		if fits && (main == nil || d.parent > main.parent || (d.parent == main.parent && main.Behind != nil && d.Behind == nil)) {
 			main = d
@@ -88,8 +92,8 @@ func (b *builder) withMain(drafts []*Draft) []*Draft {
 	return append(slices.DeleteFunc(drafts, func(d *Draft) bool { return d == main }), main)
 }
 
-// addCandidates gives a draft the sites at which its apps change. It also assesses the sites that are trying the same
-// content already, or its first waves could be empty and pass at once.
+// addCandidates gives a draft the sites at which its apps change. Some sites may be trying the same content already,
+// from the rollout that the draft replaces. They are added too, or the first waves could be empty and pass at once.
 func (b *builder) addCandidates(d *Draft) {
 	d.knownFailures = map[string][]string{}
 	for _, site := range b.diffs {

@@ -12,7 +12,10 @@ import (
 
 // CheckMoves refuses an app that takes over objects of an app that the same commit removes, usually because a directory
 // was renamed. A site would delete the old app before it knows whether the new one works, and a rollback would leave it
-// with neither. newest is the content of the newest release: a pinned site may still have an app removed long ago.
+// with neither.
+//
+// A pinned site may still have an app that was removed long ago. newest, the content of the newest release, tells such
+// an app from one that this commit removes.
 func CheckMoves(fleet *repo.Fleet, plan render.Plan, newest assignment.Bundles) error {
 	var findings repo.Findings
 	for _, now := range plan.Apps {

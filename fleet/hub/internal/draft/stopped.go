@@ -9,8 +9,9 @@ import (
 	"github.com/atollhq/atoll/internal/prose"
 )
 
-// Content that was halted, held or undone stays stopped if a commit brings it again: by a revert of the fix, or with
-// other targets. New content is a new attempt, and resuming is a user's statement that the content is good.
+// A commit can bring content again that was halted, held or undone: by a revert of the fix, or with other targets. Such
+// content stays stopped until a user resumes its rollout, and so states that the content is good. Any other content is
+// a new attempt.
 
 // stopOf returns the rollout whose stop applies to a changed app, or nil. Of the rollouts with the same content, the
 // newest decides.
@@ -42,8 +43,8 @@ func (b *builder) stopOf(app string) (*assignment.Rollout, error) {
 	return nil, nil
 }
 
-// repeats reports whether the new release would give some site what r introduced of an app. A commit that edits the
-// values of a few sites says nothing about those of all others, so one such site is enough.
+// repeats reports whether the new release would give some site what r introduced of an app. A commit may correct the
+// values of a few sites and leave the others as r had them, so one such site is enough.
 func (b *builder) repeats(r *assignment.Rollout, app string) (bool, error) {
 	baseline, next := b.Ledger.BaselineOf(r, app), b.bundles[app]
 	if r.Policy.Undo && r.Spec.Undo < baseline { // what the undo returned to is not stopped
@@ -61,7 +62,8 @@ func (b *builder) repeats(r *assignment.Rollout, app string) (bool, error) {
 		if !brought.Has(app, next) || before.Has(app, next) {
 			return false, nil
 		}
-		// Site files may be the fix for a halt, but their author does not overrule a user who has stopped the app.
+		// The bundles are those of r, and only site files differ. After a halt, that may be the fix. But if a user has
+		// stopped the app, the author of a site file does not overrule that user.
 		bySiteFiles := !b.redefined[app] && b.Ledger.StopOf(r, app) != assignment.Halted
 		if bySiteFiles || b.kept[app] || len(b.changedAt[app]) == 0 {
 			return true, nil
@@ -76,7 +78,9 @@ func whyStopped(r *assignment.Rollout, stop assignment.Stop) string {
 		return r.Spec.Reason
 	}
 	text := fmt.Sprintf("this content was %s in %s", stop, r.Name)
-	if r.Policy.Stopped() { // or r has gone on with other apps, and its user and reason are about those
+	// r may have lost this app and been resumed with its other apps. Its user and reason are then about those, so they
+	// are quoted only while r is stopped.
+	if r.Policy.Stopped() {
 		text = fmt.Sprintf("this content was %s by %s in %s", stop, cmp.Or(r.SteeredBy, "the hub"), r.Name)
 		if r.Spec.Reason != "" {
 			text += " (" + prose.Truncate(r.Spec.Reason, 700) + ")"

@@ -6,8 +6,9 @@ import (
 	"github.com/atollhq/atoll/fleet/render"
 )
 
-// WithoutStopped corrects the renderer's summary, which counts as a change all that sites lack, also if it is
-// stopped or comes with an earlier rollout. The byte counts remain upper bounds. newSites counts the sites that the commit creates.
+// WithoutStopped corrects the renderer's summary. The renderer counts everything that sites lack as a change, also what
+// is stopped or comes with an earlier rollout. The byte counts remain upper bounds. newSites counts the sites that the
+// commit creates.
 func (p *Plan) WithoutStopped(summary render.Plan, newSites int) render.Plan {
 	stopped := slices.Clone(p.untouched)
 	for _, d := range p.Drafts {

@@ -10,8 +10,8 @@ import (
 	"github.com/atollhq/atoll/fleet/render"
 )
 
-// repeatsValues compares site by site, for content that differs without a different bundle: variable values, and the
-// sites that an app targets.
+// repeatsValues is repeats for a change that has no bundle of its own: one of variable values, or of the sites that an
+// app targets. It has to compare site by site.
 func (b *builder) repeatsValues(r *assignment.Rollout, baseline, app string) (again bool) {
 	if len(b.changedAt[app]) == 0 {
 		return false

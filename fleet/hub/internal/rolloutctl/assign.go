@@ -32,7 +32,8 @@ func (c *Controller) assign(ctx context.Context, r *assignment.Rollout, names []
 	for name, a := range assigned {
 		c.sites.Assigned(c.ledger, name, a, now)
 	}
-	c.Touch(names...) // including those that were skipped, because they or the rollout had changed
+	// A site may have been skipped because it or the rollout had changed, so all are observed again.
+	c.Touch(names...)
 	return nil
 }
 
@@ -55,8 +56,9 @@ func (c *Controller) revertUnaccepted(ctx context.Context, r *assignment.Rollout
 	return nil
 }
 
-// write asks decide about each named site and stores the assignments that it returns. The lock may take as long as a
-// push, during which users can steer the rollout and edit sites, so both are read again once it is held.
+// write asks decide about each named site and stores the assignments that it returns. Waiting for the lock may take as
+// long as a push, and users can steer the rollout and edit sites meanwhile. So both are read again once the lock is
+// held.
 func (c *Controller) write(ctx context.Context, r *assignment.Rollout, names []string, decide func(*sites.Seat) (assignment.Assignment, bool, error)) (map[string]assignment.Assignment, error) {
 	tx := c.cfg.Desired.Lock()
 	defer tx.Unlock()

@@ -1,4 +1,4 @@
-// Package rolloutctl carries out the active rollouts. It reads state, asks package history for the next step, and
+// Package rolloutctl carries out the active rollouts. It reads state, asks package assignment for the next step, and
 // writes the result; it makes no rollout decision of its own.
 //
 // Everything that it needs after a crash is stored: the Rollout objects, their membership rows, and the sites' rows.
@@ -35,8 +35,8 @@ const (
 	minPause = 200 * time.Millisecond
 	// maxPause limits the pause after a slow reconcile, so that a user's hold does not wait long.
 	maxPause = time.Second
-	// decisionShare keeps decisions to a twentieth of the time. Each goes through all sites, so at a fixed pause their
-	// cost for one release would grow with the square of the fleet.
+	// Each decision goes through all sites, and a larger fleet also causes more decisions. At a fixed pause, their cost
+	// for one release would grow with the square of the fleet. decisionShare keeps them to a twentieth of the time.
 	decisionShare = 20
 	maxBackoff    = 10 * time.Second
 	resyncEvery   = 30 * time.Second
@@ -82,7 +82,7 @@ type Controller struct {
 	written  map[string]writtenStatus  // by rollout
 	failures map[string]*failureRecord // by rollout
 	due      []time.Time               // parallel to assignment.Active: when each needs its next step if no site changes
-	outdated bool                      // the owners have changed since the history was loaded
+	outdated bool                      // a rollout has started or restarted since the ledger was loaded
 	inWindow map[string]bool           // see assignment.Sites.InWindow
 	backlog  bool                      // the last reconcile assigned nearly as many sites as one may, and more are due
 }
@@ -152,7 +152,8 @@ func (c *Controller) Progress(release string) (out []hubapi.Rollout) {
 	for _, r := range c.ledger.Active {
 		s := &r.Status
 		left := assignment.Unsettled(s.Totals)
-		if s.State.Final() { // only then are the unaffected sites assigned the release
+		// Sites whose apps do not change get the release only once the rollout is finished.
+		if s.State.Final() {
 			left += s.Unaffected.Waiting + s.Unaffected.Changing
 		}
 		if r.Spec.Release == release || !r.Approves() || left > 0 {
@@ -188,7 +189,8 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.update(func() { c.ledger = &assignment.Ledger{Loading: true} }) // another replica may have approved more in the meantime
+	// Another replica may have led since this one last did, and approved more. The old ledger must not be used.
+	c.update(func() { c.ledger = &assignment.Ledger{Loading: true} })
 	c.written = map[string]writtenStatus{}
 	if err := c.loadCatalog(ctx); err != nil {
 		return err
@@ -239,7 +241,8 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 			backoff.Reset()
 		}
 		rest := max(took, decisionShare*(c.decisions.Sum-decided))
-		// Sites that could be assigned now must not wait for a long pause, in which the hub would run out of work.
+		// More sites are due than the last reconcile could assign. A long pause would leave the hub idle while they
+		// wait.
 		if c.backlog {
 			rest, c.backlog = 0, false
 		}
@@ -249,8 +252,8 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 	}
 }
 
-// loadCatalog reads the releases. The publisher does so too, but starts at the same time, and with an empty catalog the
-// first reconcile would take every undo for one to a missing release and resume the rollout.
+// loadCatalog reads the releases. The publisher does so too, but starts at the same time. With an empty catalog, the
+// first reconcile would find no undo's target, ignore the undo, and resume the rollout.
 func (c *Controller) loadCatalog(ctx context.Context) error {
 	defer c.cfg.Desired.Lock().Unlock() // a release that is being made must not be missed
 	return c.cfg.Catalog.Load(ctx)

@@ -66,7 +66,8 @@ func (c *Controller) recordFailures(ctx context.Context, i int, failed []string)
 	return err
 }
 
-// add keeps the first message of each outcome. A crash loop's text can change with every report.
+// add records a failure. The text of a crash loop can change with every report, so only the first message of each
+// outcome is kept.
 func (record *failureRecord) add(found []assignment.Failure) {
 	for _, f := range found {
 		n := slices.IndexFunc(record.Items, func(old assignment.Failure) bool { return old.Site == f.Site && old.App == f.App && old.Undo == f.Undo })
@@ -113,7 +114,8 @@ func (c *Controller) explain(ctx context.Context, r *assignment.Rollout, names m
 	return found, nil
 }
 
-// commonImages returns the images of an app's variants if all have the same. The hub does not know which one a site had.
+// commonImages returns the images of an app in a release. The hub does not know which variant a site had, so there are
+// none unless all variants have the same.
 func commonImages(images *siteimages.Reader, variants []string) (common []string) {
 	for i, digest := range variants {
 		written, err := images.Written(digest)

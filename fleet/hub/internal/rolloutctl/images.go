@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// prefetchReleases is how many of the newest releases have their images fetched ahead. More than one, because sites
-// may still be on their way to a release that a quick correction has followed.
+// prefetchReleases is how many of the newest releases have their images fetched ahead. A quick correction may follow a
+// release while sites are still on their way to that release, so it is more than one.
 const prefetchReleases = 3
 
 const lacksImages = "; the hub lacks layers of "

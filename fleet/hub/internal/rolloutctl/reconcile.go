@@ -78,7 +78,9 @@ func (c *Controller) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	windows, err := c.cfg.Store.Windows(ctx) // after the rollouts, which are created after their commit's windows
+	// A commit's windows are created before its rollouts. Reading them in the other order could pair a rollout with old
+	// windows.
+	windows, err := c.cfg.Store.Windows(ctx)
 	if err != nil {
 		return err
 	}
@@ -92,7 +94,9 @@ func (c *Controller) load(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, known := range c.ledger.Active { // step sees no difference once the history is replaced
+	// step audits an override when it differs from the ledger's. The ledger is about to be replaced, so that difference
+	// is audited here.
+	for _, known := range c.ledger.Active {
 		if stored := ledger.Find(known.Name); stored != nil {
 			c.auditOverride(known, stored)
 		}
@@ -193,7 +197,7 @@ func (c *Controller) step(ctx context.Context, i int) (next time.Time, err error
 		}
 		c.update(func() { r.Spec.Hold, r.Policy.Hold, r.Spec.Reason, r.SteeredBy = true, true, step.Status.Message, "" })
 	}
-	// Before the status, so that a user who sees a halt finds its cause.
+	// Failures are stored before the status, so that a user who sees a halt finds its cause.
 	if err := c.recordFailures(ctx, i, step.Failed); err != nil && ctx.Err() == nil {
 		c.cfg.Log.Warn("failures of a rollout not recorded", "rollout", r.Name, "err", err)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// mayBeSiteEdit reports whether a Rollout object has no apps. The edit of one site can be steered also when its rollout
-// is not active, which only a reload notices.
+// mayBeSiteEdit reports whether a Rollout object has no apps. Users can steer the edit of one site even when its
+// rollout is no longer active. Steps cover only active rollouts, so such a change needs a reload.
 func mayBeSiteEdit(o any) bool {
 	u, ok := o.(*unstructured.Unstructured)
 	return ok && u.GetLabels()[assignment.LabelEmptyRelease] != ""
@@ -77,7 +77,9 @@ func (c *Controller) steerSiteEdit(ctx context.Context, ledger *assignment.Ledge
 	if err == nil {
 		err = tx.Assign(ctx, assignments)
 	}
-	if err != nil { // the record may be written, and then only the publisher tries again
+	// The record may be stored although the assignment is not. The controller would then see nothing to do, so the
+	// publisher has to assign the site.
+	if err != nil {
 		c.cfg.Unassigned(site)
 	}
 	return err

@@ -15,8 +15,9 @@ const maxGets = 16
 // snapshot holds the rollouts of one moment by name. Nobody changes a snapshot or its objects.
 type snapshot map[string]*api.Rollout
 
-// currentObjects returns what a list would, without managed fields. Every push needs the hundred rollouts several
-// times, and changes only a few. An informer could not tell whether it has seen the latest hold or undo.
+// currentObjects returns what a list would, without managed fields. Every push reads the hundred rollouts several times
+// and changes only a few, so only the changed ones are fetched. An informer would not do, because it cannot tell
+// whether it has seen the latest hold or undo.
 func (s *Store) currentObjects(ctx context.Context) ([]*api.Rollout, error) {
 	current := s.refresh(ctx)
 	if current == nil {
@@ -38,7 +39,8 @@ func (s *Store) currentObjects(ctx context.Context) ([]*api.Rollout, error) {
 	return copies, nil
 }
 
-// refresh returns the last snapshot with the changes since, or nil. The list that follows nil reports a lasting error.
+// refresh returns the last snapshot with the changes since. After any problem it returns nil, and the caller lists all
+// rollouts, which reports an error that lasts.
 func (s *Store) refresh(ctx context.Context) snapshot {
 	last := s.last.Load()
 	if last == nil || s.Versions == nil {
@@ -60,7 +62,8 @@ func (s *Store) refresh(ctx context.Context) snapshot {
 	}
 	for _, name := range changed {
 		o, err := kinds.Get[api.Rollout](ctx, s.Objects, name)
-		if err != nil || o.ResourceVersion != versions[name] { // the snapshot would mix two moments
+		// The rollout has changed again since the versions were read, and the snapshot would mix two moments.
+		if err != nil || o.ResourceVersion != versions[name] {
 			return nil
 		}
 		o.ManagedFields = nil

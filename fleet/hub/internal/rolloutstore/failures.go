@@ -17,7 +17,7 @@ const (
 )
 
 // Failures is the stored row of a rollout's failures. Sites stop reporting a failure once they are assigned another
-// release, as by an undo.
+// release, as by an undo, so the hub has to keep it.
 type Failures struct {
 	Items []assignment.Failure `json:"items"`
 	Full  bool                 `json:"full,omitempty"` // further failures were dropped

@@ -9,8 +9,8 @@ import (
 	"github.com/atollhq/atoll/fleet/sites"
 )
 
-// Ledger reads all rollouts, without their members. It first adopts those that a hub before 0.5 has left as the newest.
-// Only the leader may call it. releaseBefore is catalog.Catalog.Before.
+// Ledger reads all rollouts, without their members. After an upgrade from a hub before 0.5, it first converts the
+// rollouts that can still be steered, so only the leader may call it. releaseBefore is catalog.Catalog.Before.
 func (s *Store) Ledger(ctx context.Context, releaseBefore func(number int64) string) (*assignment.Ledger, error) {
 	rollouts, err := s.List(ctx)
 	if err != nil {
@@ -25,7 +25,8 @@ func (s *Store) Ledger(ctx context.Context, releaseBefore func(number int64) str
 	if len(unconverted) == 0 {
 		return ledger, nil
 	}
-	if releaseBefore(math.MaxInt64) == "" { // every undo would seem to be to a missing release
+	// Without the releases, every undo would seem to name a missing one, and the conversion would store that mistake.
+	if releaseBefore(math.MaxInt64) == "" {
 		return nil, errors.New("the hub has not loaded its releases yet: try again")
 	}
 	changes := make([]*assignment.Change, len(unconverted))

@@ -68,7 +68,8 @@ func (s *Store) Get(ctx context.Context, name string) (*assignment.Rollout, erro
 // LoadMembers adds the membership row to a rollout. Without a row, the rollout has no members.
 func (s *Store) LoadMembers(ctx context.Context, r *assignment.Rollout) error {
 	m, err := s.members(ctx, r)
-	if errors.Is(err, sites.ErrNotFound) && r.Restarted() == "" { // else a further restart has just replaced the row
+	// The row of a restarted rollout is missing only if another restart has just replaced it, and that is an error.
+	if errors.Is(err, sites.ErrNotFound) && r.Restarted() == "" {
 		r.Wave = map[string]int{}
 		return nil
 	}
