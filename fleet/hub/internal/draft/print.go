@@ -18,7 +18,9 @@ const maxNamedApps = 4
 // Print writes the plan as `git push` shows it: warnings, earlier rollouts, then the waves of the new ones.
 func (p *Plan) Print(out io.Writer) {
 	if p.Ahead > 0 {
-		fmt.Fprintf(out, "\nwarning: %s %s what was released after the backup that this hub was restored from. This release takes its place: push that again first, if it was good\n",
+		fmt.Fprintf(out, "\nwarning: %s %s what was released after the backup that this hub was restored from. "+
+			"This release replaces that in its waves, so those sites lose every change since the backup that this push lacks. "+
+			"To keep those changes, push the commits that were made after the backup, from a clone that has them\n",
 			prose.Count(p.Ahead, "site"), prose.Pick(p.Ahead, "has", "have"))
 	}
 	if p.MaybeAhead > 0 {
