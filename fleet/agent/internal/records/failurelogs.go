@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// All apps share one record: a new app that is rolled back is removed, and its log has to outlive it.
+	// When a new app is rolled back, it is removed with its records. Its log has to outlive it, so all apps share one
+	// record.
 	keyFailureLogs                     = "failure-logs"
 	failureLogsFormat versioned.Format = 1
 	maxFailureLogs                     = 20
@@ -32,7 +33,7 @@ type failureLogs struct {
 	Logs []FailureLog `json:"logs"` // newest first
 }
 
-// readFailureLogs takes a damaged record for an empty one.
+// readFailureLogs returns the stored logs. A damaged record counts as empty.
 func readFailureLogs(ctx context.Context, kv KV) (logs []FailureLog, revision int64, err error) {
 	data, revision, err := kv.Get(ctx, keyFailureLogs)
 	if err == nil {
@@ -45,7 +46,8 @@ func readFailureLogs(ctx context.Context, kv KV) (logs []FailureLog, revision in
 	return record.Logs, revision, nil
 }
 
-// Add stores the log and drops the oldest ones. It replaces the log of the same release, unless only that one has lines.
+// Add stores the log and drops the oldest ones. If the same release has a log already, the new one replaces it, unless
+// the new one is empty and the old one is not.
 func (l FailureLog) Add(ctx context.Context, kv KV) error {
 	for ctx.Err() == nil { // apps are reconciled in parallel
 		old, revision, err := readFailureLogs(ctx, kv)

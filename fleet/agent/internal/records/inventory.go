@@ -13,17 +13,20 @@ import (
 	"github.com/atollhq/atoll/fleet/content"
 )
 
-// Inventory is what one app has put into the cluster, or may have.
+// Inventory lists the objects that one app may have in the cluster. An object is listed before it is applied, so that
+// none is forgotten after a crash.
 type Inventory struct {
-	App     string        `json:"app"`
-	Bundle  wire.Digest   `json:"bundle,omitempty"` // that was applied in full; empty while one is being applied
-	Want    string        `json:"want,omitempty"`   // App.Key of it
+	App    string      `json:"app"`
+	Bundle wire.Digest `json:"bundle,omitempty"` // applied in full; empty while another is being applied
+	// App.Key of that release
+	Want    string        `json:"want,omitempty"`
 	Objects []cluster.Ref `json:"objects"`
-	Guards  wire.Guards   `json:"guards,omitzero"` // of the last bundle: they hold when the app itself goes
+	Guards  wire.Guards   `json:"guards,omitzero"` // of the last bundle; they govern the app's removal
 	Epoch   uint64        `json:"epoch"`           // of the agent that wrote it
-	Lost    bool          `json:"-"`               // it could not be read
-	// Removed means that the site no longer has the app, and Objects are what it has kept. An older agent ignores the
-	// field, and only drops the inventory, because its Guards keep everything.
+	Lost    bool          `json:"-"`               // the stored record is damaged
+	// Removed means that the site no longer has the app, and Objects are what it has kept. An older agent does not know
+	// the field, and removes the app again. The Guards of such a record keep everything, so that agent only drops the
+	// inventory.
 	Removed bool `json:"removed,omitempty"`
 	// Team is that of the last bundle.
 	Team string `json:"team,omitempty"`
@@ -35,8 +38,8 @@ type Inventory struct {
 	Terminating []cluster.Ref `json:"terminating,omitempty"`
 }
 
-// PassTo notes the team of a new bundle. Names of apps are free once they are unused, so a team does not inherit objects
-// that somebody else's app of that name was meant to keep: the team could prune them.
+// PassTo notes the team of a new bundle. A team may take the name of an app that was removed and whose objects were
+// kept. It does not inherit those objects, because it could then prune them.
 func (inv *Inventory) PassTo(team string) {
 	if team != "" && team != inv.Team && inv.Guards.KeepOnRemoval {
 		inv.Objects = nil
@@ -46,10 +49,12 @@ func (inv *Inventory) PassTo(team string) {
 
 const keyInventory = "inventory/"
 
-// ErrDeposed stops an agent that believes to lead while another, of a higher epoch, has gone on.
+// ErrDeposed means that another server has become the leader, with a higher epoch, and has worked on the app. This
+// agent must stop writing.
 var ErrDeposed = errors.New("another server of the site works for the hub now")
 
-// ErrOvertaken tells that a value is not as it was read. That may be a write of this agent's own that was given up and came late: it looks again.
+// ErrOvertaken means that a record has changed since it was read. The cause may be this agent's own write, which timed
+// out and was stored late. The caller reads the record again.
 var ErrOvertaken = errors.New("what the site remembers of the app has changed meanwhile")
 
 func decodeInventoryHead(app string, data []byte) (h BlobHead, err error) {
@@ -62,7 +67,7 @@ func decodeInventoryHead(app string, data []byte) (h BlobHead, err error) {
 	return h, nil
 }
 
-// ReadInventory returns that of an app, and its revision.
+// ReadInventory returns an app's inventory and its revision, which is 0 if there is none.
 func ReadInventory(ctx context.Context, kv KV, app string) (Inventory, int64, error) {
 	inv := Inventory{App: app}
 	head, revision, err := kv.Get(ctx, keyInventory+app)
@@ -85,13 +90,14 @@ func ReadInventory(ctx context.Context, kv KV, app string) (Inventory, int64, er
 	if err == nil {
 		err = wire.Unmarshal(data, &inv)
 	}
-	if err != nil { // the app is applied all the same; what it has left behind earlier stays
+	// A damaged inventory must not keep the app from being applied. The objects that only it listed are never pruned.
+	if err != nil {
 		return Inventory{App: app, Lost: true, Epoch: h.Epoch}, revision, nil
 	}
 	return inv, revision, nil
 }
 
-// Fence says whether an agent of a higher term has worked on an app.
+// Fence returns ErrDeposed if an agent of a higher epoch has worked on an app.
 func Fence(ctx context.Context, kv KV, app string, epoch uint64) error {
 	head, _, err := kv.Get(ctx, keyInventory+app)
 	if err != nil || head == nil {
@@ -107,7 +113,9 @@ func Fence(ctx context.Context, kv KV, app string, epoch uint64) error {
 	return nil
 }
 
-// WriteInventory replaces that of an app, if nobody else has meanwhile. Pieces are of a generation of their own, so that what is read is of one.
+// WriteInventory replaces an app's inventory if that still has the given revision, and returns the new revision. An
+// inventory takes several writes, and the power may fail between them. So the new pieces get a new serial, and a reader
+// sees the old ones until the head is replaced.
 func WriteInventory(ctx context.Context, kv KV, inv Inventory, revision int64) (int64, error) {
 	key := keyInventory + inv.App
 	var serial int64
@@ -159,7 +167,7 @@ func WriteInventory(ctx context.Context, kv KV, inv Inventory, revision int64) (
 	return revision, err
 }
 
-// dropPieces removes the pieces of an app's inventory but those of one generation.
+// dropPieces removes the pieces of an app's inventory, except for those with the serial keep.
 func dropPieces(ctx context.Context, kv KV, app string, keep int64) error {
 	prefix := KeyPiece + "inventory-" + app + "/"
 	keys, err := kv.List(ctx, prefix)
@@ -183,7 +191,7 @@ func DeleteInventory(ctx context.Context, kv KV, app string) error {
 	return dropPieces(ctx, kv, app, -1)
 }
 
-// Inventories lists the apps that have one.
+// Inventories lists the apps that have an inventory.
 func Inventories(ctx context.Context, kv KV) ([]string, error) {
 	keys, err := kv.List(ctx, keyInventory)
 	for i, k := range keys {

@@ -44,8 +44,9 @@ const (
 	lifecycleVersion = 1
 )
 
-// Lifecycle records the last action on an app, so that no hook runs twice or is skipped when the leader changes or the power
-// fails. Only apps that have had hooks, a site-rendered chart or namespace labels have one.
+// Lifecycle records the last action on an app. The leader may change or the power fail during an action, and with this
+// record no hook runs twice or is skipped. Only apps that have had hooks, a site-rendered chart or namespace labels
+// have one.
 type Lifecycle struct {
 	Version int `json:"version"`
 	Progress
@@ -61,7 +62,7 @@ type Lifecycle struct {
 	Tentative bool      `json:"tentative,omitempty"` // the later releases in History may be put back
 	Restore   bool      `json:"restore,omitempty"`   // a search has deleted or changed the objects of completed hooks
 	Recalled  bool      `json:"recalled,omitempty"`  // see Recall
-	Removal   *Progress `json:"removal,omitempty"`   // that Recall has interrupted
+	Removal   *Progress `json:"removal,omitempty"`   // the removal that Recall has interrupted
 
 	stored int64 // the datastore's revision; 0 when there is no record
 }
@@ -125,7 +126,7 @@ func (l *Lifecycle) Write(ctx context.Context, kv KV, app string, epoch uint64) 
 	return err
 }
 
-// ActionFor returns the action that applying a release begins, or nothing when it continues the recorded one.
+// ActionFor returns the action that applying a release begins. It returns "" if the recorded action is to be continued.
 func (l *Lifecycle) ActionFor(key string, why Purpose, inv Inventory) Action {
 	switch {
 	case why == ToMaintain, l.Key == key && l.Action != ActionDelete:
@@ -167,8 +168,8 @@ func (l *Lifecycle) Advance() {
 	}
 }
 
-// Event names the hooks of the present phase. An upgrade that overtakes an installation finishes that installation: otherwise
-// the post-install hooks would never run.
+// Event names the hooks of the present phase. An upgrade may arrive before an installation has run its post-install
+// hooks. Those would then never run, so the upgrade runs them in place of its own post hooks.
 func (l *Lifecycle) Event() wire.HookEvent {
 	if l.Phase == PhasePost && l.PostInstall {
 		return wire.PostInstall
@@ -181,13 +182,15 @@ func (l *Lifecycle) RunID() string {
 	return wire.DigestOf(fmt.Append(nil, l.Key, l.Event(), l.Revision, l.Attempt, l.Started.UnixNano())).Short()
 }
 
-// SurvivesFailure reports whether the action goes on after a failed hook. A site that cannot roll back stays broken, and after
-// its objects are deleted an app is gone either way, as after a tentative removal.
+// SurvivesFailure reports whether the action goes on after a failed hook. A rollback does, because the site would
+// otherwise stay broken. A removal does once the app's objects are deleted, in this action or by a tentative removal
+// before it, because the app is gone either way.
 func (l *Lifecycle) SurvivesFailure() bool {
 	return l.Action == ActionRollback || (l.Action == ActionDelete && (l.Phase == PhasePost || l.Restore))
 }
 
-// Retries reports whether a failed phase is run again after a pause. These actions have no release to go back to.
+// Retries reports whether a failed phase is run again after a pause. An installation and a removal have no release to
+// roll back to, so trying again is all that the site can do.
 func (l *Lifecycle) Retries() bool {
 	return l.Action == ActionInstall || l.Action == ActionDelete || l.Event() == wire.PostInstall
 }

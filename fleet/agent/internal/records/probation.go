@@ -17,8 +17,8 @@ const (
 	probationFormat versioned.Format = 1
 )
 
-// Probation is the change of one app at a site that traded before the change. Each app has its own record, because
-// the sealed secrets of a whole release would not fit into one value.
+// Probation records the change of one app at a site that traded before the change. If the trade stops, the judge may
+// take that change back. The sealed secrets of all apps would not fit into one value, so each app has its own record.
 type Probation struct {
 	App string `json:"app"`
 	// Before is the release to return to; nil for a new app.
@@ -35,10 +35,11 @@ type Probation struct {
 	Failure string `json:"failure,omitempty"`
 	// Tentative is set with Failure while the site may still put the change back.
 	Tentative bool `json:"tentative,omitempty"`
-	// RunsJobs is set with Tentative once the rollback alone has not helped. What the change's Jobs or hooks did may be
-	// the cause, so the worker runs those of a final rollback.
+	// RunsJobs is set with Tentative once the rollback alone has not helped. The cause may then be something that the
+	// change's Jobs or hooks did, so the worker runs the Jobs and hooks that a final rollback would run.
 	RunsJobs bool `json:"runsJobs,omitempty"`
-	// Derived marks a record that follows from the judge's own. Version 0.4 drops the mark when it writes.
+	// Derived marks a record that the judge has copied from its own state. Version 0.4 does not know the field and
+	// drops it when it writes, so a record without the mark comes from that version.
 	Derived bool `json:"derived,omitempty"`
 }
 
@@ -120,7 +121,8 @@ func BeforeProbation(ctx context.Context, kv KV) (apps []wire.App, err error) {
 		return nil, err
 	}
 	all, err := Probations(ctx, kv)
-	for _, p := range all { // version 0.4 has written only these
+	// Version 0.4 stored no suspect releases. After an upgrade, only its probation records have the earlier ones.
+	for _, p := range all {
 		if p.Before != nil {
 			releases[p.Before.Key()] = p.Before
 		}

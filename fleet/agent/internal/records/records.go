@@ -37,7 +37,7 @@ const (
 type BlobHead struct {
 	Pieces int    `json:"pieces"`
 	Size   int64  `json:"size"`
-	Serial int64  `json:"serial,omitempty"` // of what changes, such as inventories
+	Serial int64  `json:"serial,omitempty"` // counts the versions of a value that is rewritten, such as an inventory
 	Epoch  uint64 `json:"epoch,omitempty"`
 }
 

@@ -20,7 +20,7 @@ type Retries struct {
 	revision int64
 }
 
-// ReadRetries takes a damaged record for an empty one, so that it blocks no fix.
+// ReadRetries returns the record. A damaged one counts as empty, so that it blocks no fix.
 func ReadRetries(ctx context.Context, kv KV) (*Retries, error) {
 	data, revision, err := kv.Get(ctx, keyRetries)
 	if err == nil {

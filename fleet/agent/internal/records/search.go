@@ -8,8 +8,8 @@ import (
 // The worker's notes on a search are fields of Trial, Lifecycle and Inventory. Version 0.4 ignores the fields and drops
 // them when it writes, so none is stale after a downgrade.
 
-// Search records that the judge has taken a change back. The rest of the Trial stays as the change left it. In both
-// keys, "" stands for the app's absence.
+// Search records that the judge has taken a change back to find the cause of an outage. The change may be put back, so
+// the rest of the Trial stays as the change left it. In both keys, "" stands for the app's absence.
 type Search struct {
 	Suspect string    `json:"suspect,omitempty"` // App.Key of the change
 	StandIn string    `json:"standIn,omitempty"` // App.Key of the release that runs, or ran, in its place
@@ -24,7 +24,8 @@ type Search struct {
 // Out reports whether the change is taken back now. s may be nil.
 func (s *Search) Out() bool { return s != nil && !s.PutBack }
 
-// Passage is how far the hooks had come that brought a release.
+// Passage is how far the hooks of one release had come when another action began. A search that puts the release back
+// continues from there.
 type Passage struct {
 	Progress
 	// Undone is set once a rollback hook has started, which may have reversed a migration.
@@ -50,7 +51,8 @@ func (l *Lifecycle) park() {
 	l.History = append(l.History[max(len(l.History)+1-maxHistory, 0):], Passage{Progress: l.Progress})
 }
 
-// branch prepares History for a new release, whose hooks migrate anew. The releases that were rolled back for good go.
+// branch prepares History for a new release. Releases that were rolled back for good cannot be put back, and are
+// dropped. The new release's hooks run the migrations again, so no earlier release counts as undone any more.
 func (l *Lifecycle) branch(key string) {
 	if !l.Tentative {
 		l.History = l.History[:l.position(l.Key)+1]
@@ -73,8 +75,9 @@ func (l *Lifecycle) TakenBack(key string) bool {
 	return l.Tentative && l.Action != ActionDelete && l.position(key) > l.position(l.Key)
 }
 
-// PutBack continues the action of a release that is TakenBack. The RunID is the old one, so a hook that has ended
-// meanwhile is found again. After a rollback hook, the upgrade begins anew.
+// PutBack continues the action of a release that is TakenBack. A hook of that action may have ended meanwhile, and is
+// found again because the RunID is the old one. If a rollback hook has run, it may have reversed a migration, so the
+// upgrade begins anew.
 func (l *Lifecycle) PutBack(key string, now time.Time) {
 	l.park()
 	at := l.position(key)
@@ -89,7 +92,8 @@ func (l *Lifecycle) PutBack(key string, now time.Time) {
 	}
 }
 
-// Recall begins the tentative return of a removed app, which runs no Job or Pod.
+// Recall begins the tentative return of an app whose removal the judge suspects. The app may be removed again, so this
+// runs no Job or Pod.
 func (l *Lifecycle) Recall(key string, a Action, now time.Time) {
 	removal := l.Removal
 	if l.Action == ActionDelete && !l.Recalled {
@@ -99,7 +103,8 @@ func (l *Lifecycle) Recall(key string, a Action, now time.Time) {
 	l.Recalled, l.Removal = true, removal
 }
 
-// OwedAction returns the action whose hooks Recall has left out, and takes back that Recall has installed the app.
+// OwedAction is for a recalled app that is to stay or to run its hooks. It returns the action whose hooks Recall has
+// left out, and resets Installed to what it was before the recall.
 func (l *Lifecycle) OwedAction() Action {
 	l.Installed = l.Removal != nil && l.Removal.Phase == PhasePre // the removal had deleted nothing yet
 	if l.Installed {

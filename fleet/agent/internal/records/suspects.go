@@ -7,7 +7,8 @@ import (
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
-// Each release that a search may activate has its own record, because sealed secrets can fill a value.
+// The sealed secrets of one release can fill a value of the datastore. So each release that a search may activate has
+// its own record.
 const (
 	keySuspectRelease                     = "suspect-release/"
 	suspectReleaseFormat versioned.Format = 1

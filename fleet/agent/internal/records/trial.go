@@ -9,25 +9,24 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// StartsRestored reports whether key is the release that a restore has brought, with nothing tried since.
-func (t *Trial) StartsRestored(key string) bool {
-	return t.Restored && t.Good != nil && t.Good.Key() == key
-}
-
-// Trial is what a site remembers of an app to judge its releases by itself: the last that was well, and how the wanted one does. It is in the
-// site's datastore, so that a power cut in the middle does not begin the judgement anew, and whichever server leads next goes on with it.
+// Trial is what a site remembers of an app in order to roll it back by itself: the last release that was healthy, and
+// how the wanted one is doing. It is kept in the site's datastore, so that a power cut does not restart a trial and the
+// next leader can continue it.
 type Trial struct {
-	Good   *wire.App `json:"good,omitempty"`   // as it was wanted when it was well
-	Before *wire.App `json:"before,omitempty"` // the good one before, until Good has shown that it stays well
-	Trying string    `json:"trying,omitempty"` // App.Key of what is tried
-	Since  time.Time `json:"since,omitzero"`   // when that began
-	Bad    string    `json:"bad,omitempty"`    // App.Key of what failed; it is not tried again until something else is wanted
-	Reason string    `json:"reason,omitempty"` // why
+	Good   *wire.App `json:"good,omitempty"`   // the last release that was healthy, with its values
+	Before *wire.App `json:"before,omitempty"` // the good release before Good, while Good is watched
+	// App.Key of the release on trial
+	Trying string    `json:"trying,omitempty"`
+	Since  time.Time `json:"since,omitzero"` // when that trial began
+	// App.Key of the release that failed, which is not applied again
+	Bad    string `json:"bad,omitempty"`
+	Reason string `json:"reason,omitempty"` // why Bad failed
 	// Previous is the good release before Good, without its secrets. Its bundle and images stay, so that an undo
 	// downloads nothing.
 	Previous *wire.App `json:"previous,omitempty"`
-	// Fallback is where a breach of a metric rule returns to, until Good has passed its rules. Before cannot serve for
-	// that: it is dropped at the deadline, and the events may come a night later.
+	// Fallback is the release to return to if Good breaches a metric rule. It is set until Good has passed its rules.
+	// The events that a rule counts may come a night later, and Before is dropped at the deadline, so Before cannot
+	// serve for that.
 	Fallback *wire.App `json:"fallback,omitempty"`
 	// Restored is set while Good comes from a backup and no other release has been tried in this cluster.
 	Restored bool `json:"restored,omitempty"`
@@ -37,7 +36,7 @@ type Trial struct {
 	revision int64
 }
 
-// Write keeps the trial, if it is still as it was read. After an error it has to be read again.
+// Write stores the record if it is still as it was read. After an error, the caller has to read it again.
 func (t *Trial) Write(ctx context.Context, kv KV, app string, epoch uint64) error {
 	if err := Fence(ctx, kv, app, epoch); err != nil {
 		return err
@@ -67,7 +66,8 @@ func (t *Trial) Kept() (apps []wire.App) {
 	return apps
 }
 
-// Effective is what is to run: what is wanted, or, when that has failed here, the last that was well.
+// Effective returns the release that is to run. That is the wanted release a, unless a has failed here. Then it is the
+// good release, and back is true.
 func (t *Trial) Effective(a wire.App, key string) (run wire.App, back bool) {
 	if t.Bad == key && t.Good != nil {
 		return *t.Good, true
@@ -75,14 +75,21 @@ func (t *Trial) Effective(a wire.App, key string) (run wire.App, back bool) {
 	return a, false
 }
 
-// Open tells whether the wanted one has yet to show that it is well, with one to go back to.
+// Open reports whether the release with this key needs a trial: it has neither passed nor failed, and there is a good
+// release to return to.
 func (t *Trial) Open(key string) bool {
 	return t.Good != nil && t.Bad != key && t.Good.Key() != key
 }
 
-// Watched tells whether the wanted one is the good one, and has yet to show that it stays well.
+// Watched reports whether the release with this key has passed its trial, but is still rolled back if it turns
+// unhealthy.
 func (t *Trial) Watched(key string) bool {
 	return t.Before != nil && t.Good.Key() == key
+}
+
+// StartsRestored reports whether key is the release that a restore has brought, with nothing tried since.
+func (t *Trial) StartsRestored(key string) bool {
+	return t.Restored && t.Good != nil && t.Good.Key() == key
 }
 
 // ReturnTo makes an earlier release the good one without a trial. good is nil if the app had none.
@@ -108,14 +115,14 @@ func ReadTrial(ctx context.Context, kv KV, app string) (*Trial, error) {
 	t := &Trial{}
 	if data != nil {
 		if err := wire.Unmarshal(data, t); err != nil {
-			t = &Trial{} // it can be judged anew
+			t = &Trial{} // a damaged record must not block the app, so it counts as empty
 		}
 	}
 	t.revision = revision
 	return t, nil
 }
 
-// GoodBundles are those that apps may go back to.
+// GoodBundles lists the bundles that a rollback, an undo or a search may return to.
 func GoodBundles(ctx context.Context, kv KV) ([]wire.Digest, error) {
 	keys, err := kv.List(ctx, KeyTrial)
 	if err != nil {

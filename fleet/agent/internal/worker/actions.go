@@ -69,7 +69,8 @@ func (w *Worker) applyRelease(ctx context.Context, in *releases.Input, why recor
 	if err := w.applyObjects(ctx, in, rel, s); err != nil {
 		return err
 	}
-	if r.Phase == records.PhaseObjects || r.Applied != r.Key { // a release that is put back is past that phase
+	// A release that a search has put back is already past PhaseObjects, and only Applied has to change.
+	if r.Phase == records.PhaseObjects || r.Applied != r.Key {
 		if r.Phase == records.PhaseObjects {
 			r.Advance()
 		}
@@ -91,7 +92,8 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 	if inv.Epoch > w.epoch {
 		return nil, records.ErrDeposed
 	}
-	if inv.Suspended { // hooks create objects from now on
+	// A search had removed the app tentatively. That mark goes before the hooks create objects again.
+	if inv.Suspended {
 		inv.Suspended, inv.Epoch = false, w.epoch
 		revision, err = records.WriteInventory(ctx, w.cfg.KV, inv, revision)
 		if err != nil {
@@ -115,7 +117,9 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 	if err != nil {
 		return nil, err
 	}
-	if revision == 0 || inv.Removed { // the next leader knows an app by its inventory, and has to clean up after its hooks
+	// The next leader finds apps by their inventories. A new app gets one before its first hook runs, or nobody would
+	// delete the hook's objects.
+	if revision == 0 || inv.Removed {
 		inv.PassTo(in.Bundle.Team)
 		inv.Guards, inv.Epoch = in.Bundle.Guards, w.epoch
 		if _, err := records.WriteInventory(ctx, w.cfg.KV, inv, revision); err != nil {
@@ -125,7 +129,8 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 	if err := l.Write(ctx, w.cfg.KV, in.App.Name, w.epoch); err != nil {
 		return nil, err
 	}
-	if s.tentative() || s.trial.Search != nil { // the search may still move to any of the stored releases
+	// A search may yet return to any of the stored releases, so none is dropped.
+	if s.tentative() || s.trial.Search != nil {
 		return rel, nil
 	}
 	keep := []string{in.Key, l.Applied}
@@ -139,7 +144,8 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 	return rel, releases.Drop(ctx, w.c, in.App.Name, keep)
 }
 
-// startAction moves l on to the release, in memory. A release that returns is what ran, not what its chart gives now.
+// startAction moves l on to the release, in memory. A chart can render differently today than when it ran, so a release
+// that returns is loaded as it was stored, and only a new one is rendered.
 func (w *Worker) startAction(ctx context.Context, in *releases.Input, l *records.Lifecycle, next records.Action, s *appState) (rel *releases.Release, err error) {
 	if next == records.ActionInstall && !l.Exists() {
 		next, err = firstAction(ctx, s.c, in)
@@ -167,8 +173,9 @@ func (w *Worker) startAction(ctx context.Context, in *releases.Input, l *records
 	return releases.Make(ctx, s.c, in, l)
 }
 
-// endRunningHook lets the hook of an overtaken action finish: a migration must not be cut off because somebody pushed again.
-// A hook that is in trouble, or past its deadline, is deleted.
+// endRunningHook deals with a hook that is still running when another action begins. A migration must not be cut off
+// because somebody pushed again, so the new action waits, with a *hookError. A hook that has a problem, or is past its
+// deadline, is deleted.
 func (w *Worker) endRunningHook(ctx context.Context, app string, l *records.Lifecycle, s *appState) error {
 	if l.Running == nil {
 		return nil
@@ -188,7 +195,8 @@ func (w *Worker) endRunningHook(ctx context.Context, app string, l *records.Life
 	return deleteObject(ctx, w.c, live)
 }
 
-// isOf reports whether an object exists and is an app's. A recorded hook may have been refused because its name was taken.
+// isOf reports whether an object exists and belongs to an app. A hook is recorded before it is created, and its name
+// may turn out to be taken, so the record alone does not prove that.
 func isOf(app string, live *unstructured.Unstructured) bool {
 	return live != nil && live.GetLabels()[takeover.LabelApp] == app
 }
@@ -212,7 +220,7 @@ func (w *Worker) preHooks(ctx context.Context, r *hookRun, rel *releases.Release
 	if len(hooks) == 0 || s.trial.Trying != r.Key {
 		return nil
 	}
-	// Each hook had the whole deadline, and so do the objects.
+	// The pre hooks may have used much of the trial's time. The deadline restarts, so that the objects get all of it.
 	s.triedAt, s.trial.Since = time.Now(), time.Now().UTC()
 	return s.trial.Write(ctx, w.cfg.KV, r.app, w.epoch)
 }
@@ -243,10 +251,10 @@ func (w *Worker) finishHooks(ctx context.Context, v health.Verdict, s *appState)
 			changed, err = w.rollHookReaders(ctx, r, s)
 		}
 		if err != nil {
-			s.done = "" // the record is read again
+			s.done = "" // forces a full apply, which reads the record again
 			return v, err
 		}
-		if changed { // v is about pods that have the old values
+		if changed { // v describes the pods from before the restart
 			v = v.Worse(health.Verdict{State: wire.StateProgressing, Text: "a hook has changed a ConfigMap or Secret, whose readers restart"})
 		}
 	}
@@ -254,7 +262,8 @@ func (w *Worker) finishHooks(ctx context.Context, v health.Verdict, s *appState)
 		s.remarks = append(s.remarks, secrets.Redact(r.Failure, s.hidden))
 	}
 	s.run = nil
-	if s.tentative() { // a Job may be the only record that a hook has completed
+	// A search may put the change back. Its finished Jobs may be the only sign that its hooks have run, so they stay.
+	if s.tentative() {
 		return v, nil
 	}
 	return v, w.dropStaleJobs(ctx, r)

@@ -21,7 +21,8 @@ import (
 	"github.com/atollhq/atoll/fleet/content"
 )
 
-// applyAll applies an app in full, deletes what it has left behind, and writes down both before and after.
+// applyAll applies a release in full, and deletes the objects that have left the app. The inventory is written before
+// and after, so that a crash loses track of no object.
 func (w *Worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key string, why records.Purpose, s *appState) error {
 	if a.Unfit != "" {
 		return errors.New(a.Unfit)
@@ -34,7 +35,9 @@ func (w *Worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key s
 		return err
 	}
 	in := &releases.Input{App: a, Key: key, Bundle: b, Hidden: hidden}
-	if s.done != key { // after a partial apply or a failed hook, a rollback has to take the last good release from the start
+	// This apply may stop halfway, or at a failed hook. The previous release then no longer counts as applied, so that
+	// a rollback applies it from the start.
+	if s.done != key {
 		s.done, s.repairs, s.replaced, s.metricWarnings = "", nil, nil, nil
 		s.startup = startup{}
 	}
@@ -77,7 +80,8 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 			return err
 		}
 		inv = records.Inventory{App: a.Name, Objects: cluster.Union(old.Objects, now), Guards: b.Guards, Epoch: w.epoch, Team: b.Team}
-		if old.Want == key { // nothing else takes its place
+		// The same release is applied again, so it still counts as applied in full.
+		if old.Want == key {
 			inv.Bundle, inv.Want, inv.Held = old.Bundle, old.Want, old.Held
 		}
 		if revision, err = records.WriteInventory(ctx, w.cfg.KV, inv, revision); err != nil {
@@ -86,10 +90,14 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	}
 	s.mu.Lock()
 	clear(s.dirty)
-	s.reads = foreignReads(b, objects) // before their configuration is read, so that no change is missed
+	// Another app may change a ConfigMap or Secret during this apply. The readers are registered first, so that such a
+	// change is not missed.
+	s.reads = foreignReads(b, objects)
 	s.mu.Unlock()
 	var returning []cluster.Ref
-	if s.undoes != nil { // no pod has started without these, so the return of a deleted Secret restarts no database
+	// A rollback may bring back a Secret that the change had deleted. No pod can have started without an object that it
+	// requires, so that return must not restart a database.
+	if s.undoes != nil {
 		returning = apply.Required(objects)
 	}
 	changedConfig, err := apply.MarkChanges(ctx, s.c, objects, old.Want != key, len(old.Objects) > 0 && !old.Removed, returning)
@@ -122,7 +130,9 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	if err != nil {
 		return err
 	}
-	for _, o := range objects { // definitions may have made their kinds known only now
+	// The API may not have known some kinds until their CRDs were applied just now. The references to such objects may
+	// have changed.
+	for _, o := range objects {
 		r := cluster.RefOf(o)
 		if sources[r.Same()] == nil {
 			sources[r.Same()] = o.DeepCopy()
@@ -195,7 +205,7 @@ func recreationGuards(store *content.Store, apps []wire.App, run wire.App, guard
 	return guards
 }
 
-// putRight applies again what somebody else has changed or deleted.
+// putRight repairs drift: it applies again the objects that somebody else has changed or deleted.
 func (w *Worker) putRight(ctx context.Context, app string, s *appState) error {
 	dirty := w.dueRepairs(app, s)
 	var objects []*unstructured.Unstructured
@@ -207,7 +217,7 @@ func (w *Worker) putRight(ctx context.Context, app string, s *appState) error {
 	if len(objects) == 0 {
 		return nil
 	}
-	// What looks like a change by somebody else may be a newer release that another server has accepted.
+	// If this server no longer leads, the apparent drift may be a newer release that the new leader has applied.
 	if err := records.Fence(ctx, w.cfg.KV, app, w.epoch); err != nil {
 		return err
 	}
@@ -260,7 +270,7 @@ func (w *Worker) dueRepairs(app string, s *appState) map[cluster.Ref]bool {
 	return due
 }
 
-// leave notes which of some objects are left alone now.
+// leave updates s.alone after the objects in of were applied. alone names those of them that were left as they are.
 func (s *appState) leave(of []*unstructured.Unstructured, alone []string) {
 	for _, o := range of {
 		name := ssautils.FmtUnstructured(o)

@@ -16,8 +16,9 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// waitsFor names an app that has to be healthy first, or nothing. A restored release has run beside the restored
-// releases of the others, so it does not wait for their assigned ones.
+// waitsFor returns a dependency that has to become healthy first, or "". After a restore from a backup, each app starts
+// with its restored release. Those releases have run together, so a restored one does not wait for the dependency's
+// assigned release.
 func (w *Worker) waitsFor(want *wire.Desired, b *wire.Bundle, restored bool) string {
 	for _, on := range b.DependsOn {
 		i := slices.IndexFunc(want.Apps, func(a wire.App) bool { return a.Name == on })
@@ -34,10 +35,11 @@ func (w *Worker) waitsFor(want *wire.Desired, b *wire.Bundle, restored bool) str
 	return ""
 }
 
-// whileWaiting looks after the release that runs, while the wanted one waits for another app.
+// whileWaiting maintains the good release while the wanted one waits for the app on.
 func (w *Worker) whileWaiting(ctx context.Context, want *wire.Desired, a wire.App, on string, s *appState, st wire.AppStatus) (wire.AppStatus, time.Duration, error) {
 	st.State, st.Text = wire.StateWaiting, "waits for "+on+" to be healthy"
-	// The dependency's deadline is the deadline of this wait: once that app has failed, only a new release ends the wait.
+	// This wait has no deadline of its own. If the dependency has failed, only a new release ends the wait, so the
+	// status names that failure.
 	if other, _ := w.states.Of(on); slices.Contains([]wire.State{wire.StateDegraded, wire.StateFailed, wire.StateRolledBack}, other.State) {
 		st.Text += fmt.Sprintf("; %s has failed: %s", on, other.Text)
 	}
@@ -47,9 +49,11 @@ func (w *Worker) whileWaiting(ctx context.Context, want *wire.Desired, a wire.Ap
 		return st, w.cfg.Pace.Probe, nil
 	}
 	key := good.Key()
-	// A dependency that serves and is still waited for stays behind, so after a restore the good release has to start.
+	// The dependency may serve with an earlier release than its assigned one, and then the wait can last. After a
+	// restore nothing of this app runs yet, so its good release has to start.
 	starts := s.trial.StartsRestored(key) && w.serves(on)
-	if inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name); err != nil || (inv.Want != key && !starts) { // what runs is another one, and is not changed for a while
+	// The cluster has another release than the good one, and that is left as it is during the wait.
+	if inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name); err != nil || (inv.Want != key && !starts) {
 		return st, w.cfg.Pace.Probe, err
 	}
 	waits, err := w.bring(ctx, want, a, *good, true, s, st)
@@ -72,8 +76,9 @@ func (w *Worker) whileWaiting(ctx context.Context, want *wire.Desired, a wire.Ap
 	return st, w.cfg.Pace.Probe, nil
 }
 
-// unaffected returns the apps that need no extra reconcile, because an activation has only added further apps of the
-// same assignment. That happens each time that some more images are staged.
+// unaffected returns the apps that need no extra reconcile after an activation. A site activates the apps of one
+// assignment a few at a time, as their images arrive. Such an activation only adds apps, and changes nothing for those
+// that are healthy or starting.
 func (w *Worker) unaffected(before *wire.Desired) sets.Set[string] {
 	now := w.depot.Current()
 	if before == nil || before.Generation != now.Generation || len(now.Apps) <= len(before.Apps) {
@@ -91,8 +96,9 @@ func (w *Worker) unaffected(before *wire.Desired) sets.Set[string] {
 	return names
 }
 
-// wakeOthers looks at once at the apps that may have missed the one that is healthy now: those that wait for it, or do so within a moment, being
-// looked at already; and those that failed, perhaps for want of its namespaces.
+// wakeOthers is called when an app has begun to serve, and queues the apps that may have needed it. Those are the
+// waiting ones, the pending ones, whose reconcile may be about to begin a wait, and the failed ones, which may have
+// lacked one of its namespaces.
 func (w *Worker) wakeOthers(want *wire.Desired, name string) {
 	for _, a := range want.Apps {
 		st, has := w.states.Of(a.Name)

@@ -10,8 +10,9 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// noteDisturbance restarts an app's deadline and pauses its metric rules while another operation disturbs the site.
-// The app of a ClusterVersion is exempt, or its own upgrade would delay its rollback; see appState.postponed.
+// noteDisturbance restarts an app's deadline and pauses its metric rules while another operation disturbs the site. An
+// upgrade of the cluster is such an operation, and would thus delay its own rollback. So the app with the
+// ClusterVersion is exempt; see appState.postponed.
 func (w *Worker) noteDisturbance(s *appState) {
 	s.disturbance = ""
 	upgrades := func(r cluster.Ref) bool { return r.Kind == "ClusterVersion" && r.Group == "atoll.dev" }
@@ -38,7 +39,7 @@ func (s *appState) excuse(v health.Verdict) health.Verdict {
 }
 
 // failsOver reports whether the loss or return of a node explains unready pods of a release that has been healthy. The
-// excuse ends, or a release that keeps bringing nodes down would stay.
+// release may itself keep bringing nodes down, so the excuse ends some minutes after the release's deadline.
 func failsOver(released, transition, now time.Time, deadline time.Duration) bool {
 	const failover, longest = 3 * time.Minute, 10 * time.Minute
 	return transition.After(released) && now.Sub(transition) < failover && now.Sub(released) < deadline+longest

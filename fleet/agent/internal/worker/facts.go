@@ -41,7 +41,7 @@ func (w *Worker) Facts(app string, removal bool) probation.App {
 	defer w.mu.Unlock()
 	facts := probation.App{Phase: probation.Starting, Role: w.roles.of(app, depot.ByName(active))}
 	switch last, known := w.facts[app]; {
-	case removal != (key == ""): // the activation is still to come
+	case removal != (key == ""): // the judge asks about a change that is not active yet
 	case known && last.key == key:
 		facts.Phase, facts.Interrupts = last.phase, last.interrupts
 	case removal && w.apps[app] == nil && w.hasBegun():
@@ -102,7 +102,8 @@ func (w *Worker) publishFacts(ctx context.Context, app, key string, s *appState)
 	w.states.SetTentative(app, s.tentative())
 	st, known := w.states.Of(app)
 	phase := s.phase(key, st, !known || st.Kept())
-	// A change with deferred deletions has not had its full effect, and its wait is no excuse for an outage.
+	// While deletions are deferred, the change has not had its full effect. It is not Started then, and not Starting
+	// either, which would excuse an outage.
 	if s.teardown.waits != "" && (key == "" || phase == probation.Started) {
 		phase = probation.Blocked
 	}
@@ -131,7 +132,8 @@ func (s *appState) phase(key string, st wire.AppStatus, absent bool) probation.P
 	return probation.Starting
 }
 
-// noteStartup takes the objects that are not healthy yet, with the workloads of other apps that the release has rolled.
+// noteStartup records how far the applied release has started. starting lists the objects that are not healthy yet,
+// including the workloads of other apps that the release has restarted.
 func (w *Worker) noteStartup(ctx context.Context, site *cluster.Cluster, starting []cluster.Ref, refused bool, s *appState) {
 	up := &s.startup
 	hooks := s.run != nil && len(wire.HooksAt(s.run.hooks, s.run.Event())) > 0
@@ -147,7 +149,7 @@ func (w *Worker) noteStartup(ctx context.Context, site *cluster.Cluster, startin
 	}
 }
 
-// readChecks keeps the last trade checks if the SiteSettings cannot be read.
+// readChecks reads the trade checks from the SiteSettings. If that fails, the last ones stay.
 func (w *Worker) readChecks(ctx context.Context) {
 	var trade settings.Trade
 	live, err := w.c.Get(ctx, schema.GroupVersionKind{Group: "atoll.dev", Version: "v1", Kind: settings.Kind}, "", settings.Name)

@@ -100,7 +100,9 @@ func (w *Worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
 		case v.State == wire.StateDegraded:
 			w.keepHookLog(ctx, r, cluster.RefOf(o), s)
 			return w.hookFailed(ctx, r, hooks, text, hooks[r.Next].Deletes(wire.HookFailed))
-		case late: // a Job that stayed could start long after the site has rolled back
+		case late:
+			// The Job may still be waiting for a node or an image. It is deleted, or it could start long after the site
+			// has rolled back.
 			w.keepHookLog(ctx, r, cluster.RefOf(o), s)
 			return w.hookFailed(ctx, r, hooks, fmt.Sprintf("%s; gave up after %s", text, limit), runsToEnd(o))
 		default:
@@ -110,7 +112,7 @@ func (w *Worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
 			return &hookError{text: text}
 		}
 	}
-	// The success is stored first, because a hook whose object is missing is run again.
+	// A hook whose object is missing is run again. So the success is stored before the objects are deleted.
 	if len(hooks) > 0 {
 		if err := r.Write(ctx, w.cfg.KV, r.app, w.epoch); err != nil {
 			return err
@@ -147,7 +149,8 @@ func (w *Worker) hookFailed(ctx context.Context, r *hookRun, hooks []wire.Hook, 
 	return &hookError{r.Failure, true}
 }
 
-// deleteSucceeded runs at the end of a phase, as in Helm: a Job needs the ServiceAccount of an earlier hook.
+// deleteSucceeded deletes the hooks with the policy hook-succeeded. A Job may need the ServiceAccount of an earlier
+// hook, so this waits until the end of the phase, as in Helm.
 func (w *Worker) deleteSucceeded(ctx context.Context, r *hookRun, hooks []wire.Hook) error {
 	for _, h := range slices.Backward(hooks) {
 		if !h.Deletes(wire.HookSucceeded) {
@@ -163,7 +166,9 @@ func (w *Worker) deleteSucceeded(ctx context.Context, r *hookRun, hooks []wire.H
 // hookObject returns a hook's object for the present run.
 func (w *Worker) hookObject(r *hookRun, h wire.Hook) *unstructured.Unstructured {
 	o := (&unstructured.Unstructured{Object: h.Object}).DeepCopy()
-	if o.GetName() == "" { // a name that the run decides lets the next leader find the object
+	// The hook has generateName. A random name would be unknown to the next leader, so the name is derived from the
+	// run.
+	if o.GetName() == "" {
 		o.SetName(o.GetGenerateName() + r.RunID()[:5])
 	}
 	_ = apply.SetAnnotation(o, r.RunID(), "metadata", "annotations", annotationHookRun) // the API server reports malformed metadata

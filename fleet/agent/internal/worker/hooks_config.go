@@ -51,9 +51,11 @@ func markedSince(mark string, since time.Time) bool {
 	return err == nil && !at.Before(since)
 }
 
-// restoreHookConfigs takes back what the upgrade hooks of a failed release wrote. Helm does not, but the pods of the good
-// release would start with the bad values. Hooks that run only at installation stay: they often hold a generated
-// password. So does an object that another program has written to, because the chart has only its placeholder.
+// restoreHookConfigs applies a release's hook ConfigMaps and Secrets again. The upgrade hooks of a failed release may
+// have changed them. Helm leaves such changes, but the pods of the good release would then start with the bad values.
+//
+// Two kinds of object stay as they are. Hooks that run only at installation often hold a generated password. And if
+// another program has written to an object, the chart has only a placeholder for its content.
 func (w *Worker) restoreHookConfigs(ctx context.Context, r *hookRun) error {
 	byOthers := func(m metav1.ManagedFieldsEntry) bool { return m.Manager != takeover.FieldManager }
 	for _, h := range r.lastingConfigs() {

@@ -17,9 +17,9 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 )
 
-// planPruning decides what happens to the objects that have left an app: plan, corrected by what only the live objects
-// can tell. later lists the objects that another app has yet to take over, and the Jobs that a search leaves
-// alone. What the pods of users need stays too.
+// planPruning decides what happens to the objects that have left an app. It starts from plan, and corrects that by what
+// only the live objects can tell. later lists the objects that another app has yet to take over, and the Jobs that a
+// search leaves alone. users are further workloads that remain, and whatever their pods need is kept too.
 func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster.Ref, guards wire.Guards, removed bool,
 	users ...wire.Manifest,
 ) (p pruning, later []cluster.Ref, err error) {
@@ -34,7 +34,9 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 		guards, removed = rollbackGuards(), false
 	}
 	guardOf := guardedTeam(app, old)
-	if guardOf != "" { // a revocation is never held, and never deletes a namespace
+	// The app holds a team's bounds, so a deletion revokes something. That must not be held back by a limit, and must
+	// not delete a namespace.
+	if guardOf != "" {
 		guards.AllowDelete, guards.MaxDeletePercent = nil, 100
 	}
 	p = plan(mine, now, guards, removed)
@@ -63,7 +65,8 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 	for i, r := range left {
 		stays := i < guarded || cluster.Marked(cluster.NeverDeleted, live[i]) || cluster.Marked(cluster.LeftAlone, live[i])
 		dependents := cascade
-		if owner != "" && live[i].GetLabels()[api.LabelTeam] != owner { // a team's allowDelete covers only what the team has applied
+		// The object was not applied by this team, so the team's allowDelete does not cover it.
+		if owner != "" && live[i].GetLabels()[api.LabelTeam] != owner {
 			dependents, stays = strict, stays || wire.Guards{}.Keeps(r.Wire(), false) != ""
 		}
 		if exists[i] && !stays {
@@ -128,8 +131,8 @@ func containsAny(c *cluster.Cluster, container cluster.Ref, objects []cluster.Re
 	return false
 }
 
-// withKept adds what a rollback has kept to the reason for the rollback. The reason is shortened if need be: a snapshot
-// may be the only way back to the data, and the end of a long status is cut off.
+// withKept adds what a rollback has kept to the reason for the rollback. The end of a long status is cut off, and a
+// kept snapshot may be the only way back to the data. So the reason is shortened if need be.
 func withKept(reason, kept string) string {
 	if room := max(wire.MaxText-len(kept)-len("...; "), wire.MaxText/2); kept != "" && len(reason) > room {
 		reason = strings.ToValidUTF8(reason[:room], "") + "..."

@@ -29,7 +29,8 @@ func (w *Worker) storeLeftovers(ctx context.Context, inv records.Inventory, revi
 	return err
 }
 
-// forgetTrial deletes an app's health record. It reads first, so that a look at leftovers writes nothing.
+// forgetTrial deletes an app's trial record. The removal of an app with leftovers is repeated, so this reads first, and
+// the repeats write nothing.
 func (w *Worker) forgetTrial(ctx context.Context, app string) error {
 	if record, _, err := w.cfg.KV.Get(ctx, records.KeyTrial+app); err != nil || record == nil {
 		return err
@@ -37,7 +38,7 @@ func (w *Worker) forgetTrial(ctx context.Context, app string) error {
 	return w.cfg.KV.Delete(ctx, records.KeyTrial+app)
 }
 
-// reportLeftovers tells the hub what stays of a removed app, and schedules the next look.
+// reportLeftovers tells the hub what stays of a removed app, and schedules the next reconcile.
 func (w *Worker) reportLeftovers(ctx context.Context, app string, all []cluster.Ref, terminating []*unstructured.Unstructured) {
 	text, deleted, interval := "removed", cluster.RefsOf(terminating), w.leftoversInterval(len(all))
 	kept := slices.DeleteFunc(slices.Clone(all), func(r cluster.Ref) bool { return slices.ContainsFunc(deleted, r.Is) })
@@ -67,7 +68,7 @@ func (w *Worker) reportLeftovers(ctx context.Context, app string, all []cluster.
 	w.queue.AddAfter(app, interval)
 }
 
-// leftoversInterval grows with the number of objects, because each look reads them all.
+// leftoversInterval grows with the number of objects, because each reconcile reads them all.
 func (w *Worker) leftoversInterval(objects int) time.Duration {
 	return w.cfg.Pace.Probe * time.Duration(1+objects/100)
 }

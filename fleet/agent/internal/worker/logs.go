@@ -25,7 +25,8 @@ import (
 const (
 	// logTimeout bounds reading a log, and storing it. A rollback waits for both.
 	logTimeout = 5 * time.Second
-	// logPause keeps an app that flaps from writing to the datastore each time.
+	// logPause separates two logs of one release. An app that flaps would otherwise write to the datastore at each
+	// failure.
 	logPause    = 10 * time.Minute
 	maxLogBytes = 1 << 20
 )
@@ -49,7 +50,7 @@ func (w *Worker) keepLog(ctx context.Context, a wire.App, s *appState) {
 }
 
 // noteHookLog remembers the log of a hook that is being retried. A Job that restarts on failure deletes its pod when it
-// gives up.
+// gives up, and then the log could no longer be read.
 func (w *Worker) noteHookLog(ctx context.Context, r *hookRun, hook cluster.Ref, least health.Fault, s *appState) {
 	if !w.keepsLogs() {
 		return
@@ -94,7 +95,8 @@ func (w *Worker) KeepTradeLogs(ctx context.Context, changes []records.Probation)
 	}
 	for _, c := range changes {
 		log := e
-		if b, err := w.depot.Bundle(c.Bundle); err == nil && b.Team != "" { // a team's users must not get another app's log
+		// The team's users will see this log, so it is read with the team's rights.
+		if b, err := w.depot.Bundle(c.Bundle); err == nil && b.Team != "" {
 			as, err := w.c.As(b.Team, c.App)
 			if err != nil {
 				continue
@@ -114,7 +116,7 @@ func (w *Worker) objectsOf(ctx context.Context, apps []string) (refs []cluster.R
 	return refs
 }
 
-// storeLog only warns of an error: a log must not keep a site from rolling back.
+// storeLog stores a log. A rollback must not depend on that, so an error is only logged.
 func (w *Worker) storeLog(ctx context.Context, app, key string, bundle wire.Digest, e failurelog.Excerpt) {
 	ctx, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
@@ -123,7 +125,7 @@ func (w *Worker) storeLog(ctx context.Context, app, key string, bundle wire.Dige
 	}
 }
 
-// excerpt reads the log of the container with the clearest fault, if that is at least least.
+// excerpt reads the log of the container with the clearest fault. It ignores faults that are weaker than least.
 func (w *Worker) excerpt(ctx context.Context, as *cluster.Cluster, refs []cluster.Ref, least health.Fault) failurelog.Excerpt {
 	ctx, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
@@ -148,7 +150,8 @@ func (w *Worker) excerpt(ctx context.Context, as *cluster.Cluster, refs []cluste
 	return e
 }
 
-// secretValues returns the secrets from Git that the active apps have. Programs print their configuration when they fail.
+// secretValues returns the active apps' secrets from Git. A failing program often prints its configuration, so these
+// are redacted from logs.
 func (w *Worker) secretValues() (all []secrets.Value) {
 	for _, a := range depot.ByName(w.depot.Current()) {
 		if len(a.Secrets) == 0 {

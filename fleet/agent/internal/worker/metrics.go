@@ -12,10 +12,12 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// judgeMetrics adds the metric rules to the status of an app that is otherwise healthy. The release is the good one by
-// then, so waiting for events has no deadline and blocks no other app. back means that run is not the wanted release.
+// judgeMetrics adds the metric rules to the status of an app that is otherwise healthy. A rule may need a night's
+// events before it can decide. The release is already the good one by then, so that wait has no deadline and blocks no
+// other app. back means that run is not the wanted release.
 func (w *Worker) judgeMetrics(ctx context.Context, run wire.App, back bool, s *appState, st *wire.AppStatus) (again time.Duration, err error) {
-	if s.meter == nil { // also for a release without rules, which ends the breach of the one before
+	// A release without rules needs the meter too, to end a breach of the release before it.
+	if s.meter == nil {
 		if s.meter, err = metrics.Load(ctx, w.cfg.KV, run.Name); err != nil {
 			return 0, err
 		}
@@ -49,13 +51,14 @@ func (w *Worker) judgeMetrics(ctx context.Context, run wire.App, back bool, s *a
 	return again, nil
 }
 
-// fallbackFor returns Trial.Fallback for the time when a replaces the good release. A good release that has not passed
-// its own metric rules is no place to return to, so its fallback is inherited.
+// fallbackFor returns the new Trial.Fallback when a replaces the good release. That good release may not have passed
+// its own metric rules yet. It is then no place to return to, and a inherits its fallback.
 func (s *appState) fallbackFor(a wire.App) *wire.App {
 	t := s.trial
 	to := cmp.Or(t.Fallback, t.Good)
 	enforced := slices.ContainsFunc(s.rules, func(r wire.HealthRule) bool { return r.Metrics.Enforced() })
-	if !enforced || to.Key() == a.Key() || len(to.Secrets)+len(t.Good.Secrets)+len(a.Secrets) > wire.MaxSecrets { // all are in one value
+	// The record holds the secrets of all three releases, and has to fit into one value of the datastore.
+	if !enforced || to.Key() == a.Key() || len(to.Secrets)+len(t.Good.Secrets)+len(a.Secrets) > wire.MaxSecrets {
 		return nil
 	}
 	return to

@@ -30,7 +30,8 @@ func (w *Worker) stateOf(app string) *appState {
 	return w.apps[app]
 }
 
-// rollbackGuards let a rollback delete whatever the change has added, or the shop would stay closed, except for data.
+// rollbackGuards returns the guards for the rollback of a change that has stopped the trade. The shop stays closed
+// until the rollback is through, so it may delete whatever the change has added, except for data.
 func rollbackGuards() wire.Guards { return wire.Guards{MaxDeletePercent: 100} }
 
 // predates reports whether an object was at the site before a new app took the object over. p may be nil.

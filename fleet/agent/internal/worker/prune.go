@@ -24,10 +24,12 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 		s.warnings = nil
 		w.states.SetWarning(name, "")
 	}
-	s.done = "" // should it be wanted again before it is gone, it is applied in full
+	s.done = "" // if the app is wanted again before it is gone, it is applied in full
 	was, _ := w.states.Of(name)
 	if rest := time.Until(s.leftoversDue); was.Kept() && rest > 0 {
-		w.queue.AddAfter(name, rest) // the watches of other apps see these objects too, and some change all the time
+		// Only leftovers remain. Other apps' watches see those objects too and keep waking this app, so the reconcile
+		// waits until it is due.
+		w.queue.AddAfter(name, rest)
 		return
 	}
 	s.trial, s.undoes, s.suspended, s.skipsJobs = nil, nil, nil, false
@@ -35,7 +37,8 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 	if err == nil && inv.Epoch > w.epoch {
 		return
 	}
-	if err == nil { // a record of a newer format must not be deleted either
+	// Reading fails for a record that a newer atoll has written, which keeps the removal from deleting it.
+	if err == nil {
 		s.trial, err = records.ReadTrial(ctx, w.cfg.KV, name)
 	}
 	if err == nil {
@@ -84,7 +87,8 @@ func (w *Worker) uninstall(ctx context.Context, inv records.Inventory, revision 
 	case len(p.deferred) > 0:
 		w.reportDeferred(ctx, name, s)
 		return
-	case len(later) > 0: // and this is where they are remembered until then
+	case len(later) > 0:
+		// Another app has yet to take these objects over. Until then only this app's inventory lists them, so it stays.
 		w.states.Set(wire.AppStatus{Name: name, State: wire.StateWaiting, Text: "removed as soon as another app has taken over " + later[0].String()})
 		w.queue.AddRateLimited(name)
 		return
@@ -135,15 +139,17 @@ func (w *Worker) notRemoved(ctx context.Context, name string, err error) {
 		return
 	}
 	w.log.Warn("app not removed", "app", name, "err", err)
-	// With leftovers, the removal itself is complete, and a failed look at them is no failure of the site.
+	// If only leftovers remain, the removal itself is complete. An error in reading them again must not make the site
+	// look failed.
 	if was, _ := w.states.Of(name); !was.Kept() {
 		w.states.Set(wire.AppStatus{Name: name, State: wire.StateFailed, Text: "not removed: " + message.Shorten(err)})
 	}
 	w.queue.AddRateLimited(name)
 }
 
-// handOver sorts out what an app has left behind and another one of the site holds, as when an app was renamed: it is that one's as soon as it is
-// applied, and nobody deletes it. mine is the rest of old, later what the other has not taken over yet.
+// handOver finds the objects that have left an app and are in another app of the site, as after a rename. Such an
+// object is not deleted, and becomes the other app's when that app applies it. later lists those that are not taken
+// over yet, and mine is the rest of old.
 func (w *Worker) handOver(ctx context.Context, app string, old, now []cluster.Ref) (mine, later []cluster.Ref, err error) {
 	stays := map[cluster.Ref]bool{}
 	for _, r := range now {
@@ -172,8 +178,8 @@ func (w *Worker) handOver(ctx context.Context, app string, old, now []cluster.Re
 	return mine, later, nil
 }
 
-// heldByOthers are the objects of all wanted apps but one, those of releases that wait included. Another team's apps
-// do not count: by naming an object, a team could keep it from being pruned.
+// heldByOthers returns the objects of all other apps, in their active and their assigned releases. A team could keep
+// any object from being pruned just by naming it, so the apps of other teams do not count.
 func (w *Worker) heldByOthers(app string) (map[cluster.Ref]bool, error) {
 	own := w.clientOf(app).Team
 	return w.heldBy(app, func(b *wire.Bundle) bool { return b.Team == "" || w.c.TeamName(b.Team) == own })
@@ -211,7 +217,7 @@ func (w *Worker) heldBy(app string, counts func(*wire.Bundle) bool) (map[cluster
 	return held, nil
 }
 
-// pruning is what to do with objects that an app has left behind.
+// pruning is what to do with the objects that have left an app.
 type pruning struct {
 	delete, keep []cluster.Ref
 	held         string // why nothing is deleted
@@ -225,7 +231,7 @@ type pruning struct {
 	terminating []*unstructured.Unstructured
 }
 
-// plan decides about pruning. It is pure. removed tells that the app as a whole goes, which somebody has decided on.
+// plan decides about pruning from the references and the guards alone. removed means that the whole app goes.
 func plan(old, now []cluster.Ref, guards wire.Guards, removed bool) pruning {
 	stays := map[cluster.Ref]bool{}
 	for _, r := range now {

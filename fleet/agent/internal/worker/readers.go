@@ -72,8 +72,8 @@ func (w *Worker) restartReaders(changed []cluster.Ref) {
 	}
 }
 
-// readersHealth judges the workloads of other apps that read configuration which the release on trial has changed. Only
-// a rollback of that release can bring them back.
+// readersHealth assesses the workloads of other apps that read configuration which the release on trial has changed. If
+// the change breaks them, only a rollback of this release can bring them back, so their health counts as its own.
 func (w *Worker) readersHealth(ctx context.Context, s *appState) (all []health.Verdict, starting []cluster.Ref) {
 	for _, r := range w.readers() {
 		mark := apply.ChangedAt(s.sources[r.config])

@@ -9,7 +9,7 @@ import (
 
 // ForgetFailure lets the release with a key be tried again, with its whole deadline, once that release is activated.
 func (w *Worker) ForgetFailure(ctx context.Context, app, key string) error {
-	defer w.expireTrial(app) // a write that failed may have arrived all the same
+	defer w.expireTrial(app) // a write that returned an error may still have been stored
 	for {
 		t, err := records.ReadTrial(ctx, w.cfg.KV, app)
 		if err != nil || t.Bad != key {
@@ -29,7 +29,8 @@ func (w *Worker) expireTrial(app string) {
 	defer w.mu.Unlock()
 	if s := w.apps[app]; s != nil {
 		s.trialExpired.Store(true)
-		delete(w.facts, app) // the judge would not suspect a release that still counts as withdrawn
+		// The facts say that the release is withdrawn, and the judge would not suspect such a release.
+		delete(w.facts, app)
 		w.queue.Add(app)
 	}
 }

@@ -13,8 +13,9 @@ import (
 // roles decides what each app has to do with a sale.
 type roles struct {
 	checks []settings.TradeCheck
-	// latest outlives an app's removal, and before is of the release before. A change that takes away a route or a
-	// needed workload is the likeliest cause of an outage.
+	// latest has each app's newest profile, also after its removal, and before has the profile of the release before. A
+	// change that takes away a route or a needed workload is the likeliest cause of an outage, and only the earlier
+	// profile shows that.
 	latest, before map[string]profile
 }
 
@@ -80,7 +81,9 @@ func answering(site map[string]profile, check settings.TradeCheck) (apps, backen
 			}
 		}
 	}
-	if len(listeners) > 0 && port != 80 && port != 443 { // on those two, the Service is usually an ingress controller
+	// A Service on port 80 or 443 is usually an ingress controller, so there the routes count too. On any other port
+	// the Service answers itself.
+	if len(listeners) > 0 && port != 80 && port != 443 {
 		return listeners, nil
 	}
 	return append(apps, listeners...), backends

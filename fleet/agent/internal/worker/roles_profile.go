@@ -42,8 +42,9 @@ type httpRouteSpec struct {
 
 type httpRouteMatch struct{ Path struct{ Type, Value string } }
 
-// profileOf reads the bundle and not the applied objects, because the role matters while a pre hook still runs.
-// It changes b. Faults of the manifests and variables are reported where the bundle is applied.
+// profileOf returns the profile of a bundle, and changes b. The judge needs an app's role while a pre hook still runs
+// and no object is applied, so this reads the bundle and not the cluster. Faults of the manifests and variables are
+// reported where the bundle is applied.
 func profileOf(b *wire.Bundle, variables map[string]any) profile {
 	p := profile{dependsOn: b.DependsOn}
 	values, _ := wire.Resolve(b.Variables, variables)

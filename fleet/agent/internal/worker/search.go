@@ -11,8 +11,10 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// While the site searches for the cause of an outage, the judge takes changes back and puts them back. The worker does
-// nothing irreversible until the judge makes the rollback final, or as a last resort lets it run Jobs.
+// When a shop stops trading, the judge searches for the cause: it takes changes back, and puts back those that were not
+// at fault. While a change is taken back, the release that runs in its place is its stand-in. Since the change may
+// return, the worker does nothing irreversible until the judge makes the rollback final, or as a last resort lets it
+// run Jobs.
 
 // tentative reports whether the active release, or removal, stands in for a change that may be put back.
 func (s *appState) tentative() bool { return s.suspended != nil }
@@ -49,34 +51,40 @@ func (w *Worker) followJudge(ctx context.Context, app string, active *wire.App, 
 	s.undoes = undoneBy(active, p, t.Search, keyIn(w.depot.Assigned(), app))
 	tentative := s.undoes != nil && s.undoes.Tentative
 	skipsJobs := tentative && !s.undoes.RunsJobs
-	if tentative && !skipsJobs && active == nil { // an app cannot return from its delete hooks but by a new installation
+	// The search removes a new app and may run its delete hooks. After those, the app could return only by a new
+	// installation, so such a removal is final.
+	if tentative && !skipsJobs && active == nil {
 		hooks, err := w.deleteHooks(ctx, app)
 		if err != nil {
 			return err
 		}
 		tentative = len(hooks) == 0
 	}
-	if tentative != s.tentative() || skipsJobs != s.skipsJobs { // the same release has other objects now
+	// Whether Jobs are left out may have changed, so the same release has to be applied again.
+	if tentative != s.tentative() || skipsJobs != s.skipsJobs {
 		s.done, s.tried, s.redoesJobs = "", "", false
 	}
 	s.suspended, s.skipsJobs = nil, skipsJobs
 	switch {
 	case tentative:
-		// A stand-in is not on trial. Its record has nothing to change, and so is never stored.
+		// A stand-in is not on trial. The stored record is set aside, and a temporary one has the stand-in as the good
+		// release. Nothing in that one changes, so it is never written.
 		s.suspended, s.trial = t, &records.Trial{Good: active}
 		return w.noteTakenBack(ctx, app, key, s)
 	case s.undoes != nil:
 		if key == "" || (records.KeyOf(t.Good) == key && t.Trying == "" && t.Search == nil) {
 			return nil
 		}
-		t.ReturnTo(active) // however healthy the app was with the change
+		// The rollback is final. The change may have passed its own trial, but it has stopped the trade.
+		t.ReturnTo(active)
 	case t.Search == nil, t.Search.PutBack && t.Search.Suspect == key:
 		return nil
 	case t.Search.PutBack:
 		t.Search = nil
 	case t.Search.Suspect == key:
 		t.Search.PutBack, t.Since = true, time.Now().UTC()
-		if t.Bad == key && !t.Search.Traded { // the app's own rollback has not helped either
+		// The change had failed its own trial, but the shop did not trade without it either. So it gets another trial.
+		if t.Bad == key && !t.Search.Traded {
 			t.Bad, t.Reason = "", ""
 		}
 	default:
@@ -89,9 +97,11 @@ func (w *Worker) followJudge(ctx context.Context, app string, active *wire.App, 
 	return t.Write(ctx, w.cfg.KV, app, w.epoch)
 }
 
-// undoneBy returns the change of which the active release is the rollback, or nil. The judge's record changes before
-// the activation that follows from it, and the power may fail in between. So a stand-in stays one by the worker's own
-// record, until the hub assigns that release.
+// undoneBy returns the change of which the active release is the rollback, or nil.
+//
+// The judge writes its record first and activates a release afterwards, and the power may fail in between. The stand-in
+// is then still active although the judge's record no longer says why. So the worker's own record keeps it a stand-in,
+// until the hub assigns that very release.
 func undoneBy(active *wire.App, p *records.Probation, search *records.Search, assignedKey string) *records.Probation {
 	key := records.KeyOf(active)
 	switch {
@@ -103,8 +113,8 @@ func undoneBy(active *wire.App, p *records.Probation, search *records.Search, as
 	return nil
 }
 
-// beforeCorrection returns where a release that is pushed during a search goes if it fails: to the release with which
-// the site has traded last.
+// beforeCorrection is for a release that is pushed during a search. It returns the release to roll back to if that one
+// fails: the one with which the site has last traded.
 func (w *Worker) beforeCorrection(ctx context.Context, t *records.Trial) (*wire.App, error) {
 	if t.Search.Passed && !t.Search.Traded {
 		return t.Good, nil
@@ -160,9 +170,11 @@ func (w *Worker) noteStandIn(ctx context.Context, app string, v health.Verdict, 
 	return t.Write(ctx, w.cfg.KV, app, w.epoch)
 }
 
-// noteOutage restarts the deadline and pauses the metric rules of a release that was put back, while the shop is
-// closed and was closed without that release too. The app's own rollback is final, and the release before may be
-// unable to use a migrated database. The judge's next search tries that release again anyway.
+// noteOutage handles a release that was put back while the shop is closed, and was closed without that release too. Its
+// app may be unhealthy only because of the outage, so the deadline restarts and the metric rules pause.
+//
+// Otherwise the app would roll itself back. That is final, and the release before may be unable to use a migrated
+// database. The judge's next search tries that earlier release anyway.
 func (w *Worker) noteOutage(key string, s *appState) {
 	t := s.trial
 	watched := t.Trying == key || t.Watched(key) || t.Fallback != nil
@@ -176,8 +188,8 @@ func (w *Worker) noteOutage(key string, s *appState) {
 	}
 }
 
-// keepsData reports whether allowDelete is void. The permission was for the data that the release found when it first
-// came, not for what the shop has written since.
+// keepsData reports whether allowDelete is void, because a search has moved the release. The permission was for the
+// data that the release found when it first came, not for what the shop has written since.
 func (s *appState) keepsData() bool { return s.tentative() || s.putBack() }
 
 // searchGuards returns the guards of a release that a search has moved, and leaves those of others alone.

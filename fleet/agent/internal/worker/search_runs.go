@@ -82,7 +82,8 @@ func (w *Worker) suspend(ctx context.Context, inv records.Inventory, revision in
 	s.fresh, s.run, s.objects, s.meter, s.verified = true, nil, nil, nil, time.Time{}
 	s.scaledDown.Store(false)
 	w.queue.Forget(app)
-	w.queue.AddAfter(app, w.cfg.Pace.Health) // no activation announces that the removal has become final
+	// When the judge makes the removal final, nothing is activated that would wake the worker. So the app is polled.
+	w.queue.AddAfter(app, w.cfg.Pace.Health)
 }
 
 func (w *Worker) deleteTentatively(ctx context.Context, inv records.Inventory, revision int64, s *appState) error {
@@ -99,11 +100,13 @@ func (w *Worker) deleteTentatively(ctx context.Context, inv records.Inventory, r
 			return err
 		}
 	}
-	deleteHooks, err := w.deleteHooks(ctx, inv.App) // a final removal runs these, so their accounts and configuration stay
+	// If the removal becomes final, it runs the delete hooks. Their accounts and configuration have to stay.
+	deleteHooks, err := w.deleteHooks(ctx, inv.App)
 	if err != nil {
 		return err
 	}
-	// A hook's Job may have filled a hook's Secret, and will not run again.
+	// A hook's Job may have filled a hook's Secret. The Job will not run again if the app returns, so hooks' ConfigMaps
+	// and Secrets stay.
 	created := slices.DeleteFunc(slices.Clone(l.Created), cluster.Ref.IsConfig)
 	p, _, err := w.planPruning(ctx, inv.App, cluster.Union(inv.Objects, created), nil, inv.Guards, true, deleteHooks...)
 	if err == nil {

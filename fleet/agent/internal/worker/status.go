@@ -58,7 +58,7 @@ func (w *Worker) checkWarnings(ctx context.Context, app string, s *appState) str
 	return text
 }
 
-// remark is what there is to say of an app that is well.
+// remark returns the status text of a healthy app.
 func (s *appState) remark() string {
 	note := message.Join(append([]string{s.note}, s.remarks...)...)
 	if t := &s.teardown; t.waits != "" {
@@ -71,7 +71,8 @@ func (s *appState) remark() string {
 	return message.Join(note, text)
 }
 
-// notePostponed adds to a status why the app's upgrade waits, and moves the start of its trial for the next leader.
+// notePostponed adds to a status why the app's upgrade waits. The next leader would count that wait against the
+// deadline, so the stored start of the trial is moved forward from time to time.
 func (w *Worker) notePostponed(ctx context.Context, key string, s *appState, st *wire.AppStatus) error {
 	if !s.postponed || st.State != wire.StateProgressing {
 		return nil
@@ -95,14 +96,16 @@ func (w *Worker) serves(name string) bool {
 	return health.Serves(st) || st.State == wire.StateRolledBack || (st.State == wire.StateWaiting && s != nil && s.goodServes.Load())
 }
 
-// stopped reports an app of a site whose apps are not to run, and leaves its objects alone.
+// stopped reports whether a recovery order keeps the site's apps from running. If so, it reports the app as waiting,
+// and the caller leaves its objects alone.
 func (w *Worker) stopped(want *wire.Desired, name string, s *appState) bool {
 	why := ""
 	if w.Orders != nil {
 		why = w.Orders.WhyStopped()
 	}
 	if why == "" {
-		if s.wasStopped { // the app has its whole deadline to come back
+		// The order has ended. The app is applied again, and has its whole deadline to start.
+		if s.wasStopped {
 			s.wasStopped, s.done, s.tried, s.wellAt = false, "", "", time.Time{}
 		}
 		return false

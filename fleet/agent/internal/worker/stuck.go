@@ -48,7 +48,8 @@ func (w *Worker) unstick(ctx context.Context, app string, r cluster.Ref, s *appS
 		return err
 	}
 	for _, pod := range stuckPods(&set, pods.Items, time.Now().Add(-w.cfg.Pace.Steady)) {
-		// Once per revision: the controller may recreate a low ordinal at the old revision, and that pod needs time to start.
+		// The controller may recreate a pod with a low ordinal at the old revision, and that pod needs time to start.
+		// So each pod is deleted only once for each pair of revisions.
 		once := strings.Join([]string{pod.Namespace, pod.Name, pod.Labels[appsv1.StatefulSetRevisionLabel], set.Status.UpdateRevision}, "/")
 		if s.replaced.Has(once) {
 			continue

@@ -21,7 +21,8 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/team"
 )
 
-// clientOf returns the client for the release that an app applies or has applied. Only the look at that app may ask.
+// clientOf returns the client for the release that an app applies or has applied. Only that app's reconcile may call
+// it.
 func (w *Worker) clientOf(app string) *cluster.Cluster {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -44,8 +45,9 @@ func (w *Worker) actFor(ctx context.Context, b *wire.Bundle, s *appState) error 
 	return apply.AwaitTeam(ctx, c)
 }
 
-// checkReach fails if a team may not even read one of the objects. It runs before the agent records the objects as an
-// app's, because the agent later prunes what it has recorded with its own rights.
+// checkReach fails if a team may not even read one of the objects. The agent prunes the objects in an inventory with
+// its own rights, so a team could delete any object by getting it recorded. This check therefore runs before the record
+// is written.
 func checkReach(ctx context.Context, c *cluster.Cluster, objects ...*unstructured.Unstructured) error {
 	if c.Team == "" {
 		return nil
@@ -70,7 +72,8 @@ func (w *Worker) prepareGuard(ctx context.Context, rel *releases.Release, object
 	if err != nil {
 		return nil, err
 	}
-	s.isGuard, s.podRanges, s.verified = true, ranges, time.Time{} // a failure below is repeated in full
+	// After an error below, the next reconcile applies the app in full.
+	s.isGuard, s.podRanges, s.verified = true, ranges, time.Time{}
 	closed := apply.AllowOutside(objects, ranges)
 	pods, err := apply.Confine(ctx, w.c, t, objects)
 	return slices.DeleteFunc([]string{closed, pods}, func(remark string) bool { return remark == "" }), err

@@ -58,7 +58,8 @@ func (w *Worker) prune(ctx context.Context, app string, p *pruning, s *appState)
 	if len(p.deferred)+len(p.terminating) > 0 {
 		t.last = *p
 	}
-	if t.waits == "" && !p.removed { // a removal comes back here while its last hooks run
+	// A removal passes here repeatedly while its last hooks run, and keeps its start time.
+	if t.waits == "" && !p.removed {
 		t.deferredAt = time.Time{}
 	}
 	if p.held == "" && len(p.keep) > 0 {
@@ -79,7 +80,8 @@ func (w *Worker) deleteInOrder(ctx context.Context, app string, p *pruning, s *a
 	}
 	err := w.deleteStep(ctx, app, p, apply.Operands)
 	inTime := time.Since(t.deferredAt) < w.patience(s)
-	if err != nil && inTime { // a refused deletion holds the others up for no longer than a finalizer would
+	// A deletion was refused. That holds the later steps up, but for no longer than a finalizer would.
+	if err != nil && inTime {
 		return err
 	}
 	t.operandsDeleted.Store(p.removed)
@@ -94,7 +96,8 @@ func (w *Worker) deleteInOrder(ctx context.Context, app string, p *pruning, s *a
 		if t.waits != "" {
 			break
 		}
-		// A Namespace or CRD would stay terminating with its object, and no rollback could create anything in it.
+		// Some objects still have finalizers. Their Namespace or CRD would stay terminating with them, and no rollback
+		// could create anything in it. So those are not deleted.
 		p.spared = append(p.spared, p.take(func(r cluster.Ref) bool { return containsAny(w.c, r, unfinalized) })...)
 		err = errors.Join(err, w.deleteStep(ctx, app, p, step))
 	}
@@ -103,7 +106,8 @@ func (w *Worker) deleteInOrder(ctx context.Context, app string, p *pruning, s *a
 
 func (w *Worker) deleteStep(ctx context.Context, app string, p *pruning, step apply.DeletionStep) error {
 	terminating, err := apply.Delete(ctx, w.c, app, p.take(func(r cluster.Ref) bool { return p.steps[r] == step }))
-	if err == nil && len(p.deferred) > 0 { // the only chance that an operator gets in a rollback
+	// A rollback defers no deletion, so this short wait is the operator's only chance to clear its finalizers.
+	if err == nil && len(p.deferred) > 0 {
 		terminating, err = apply.AwaitOperators(ctx, w.c, terminating)
 	}
 	p.terminating = append(p.terminating, terminating...)
@@ -136,8 +140,9 @@ func (w *Worker) obstacle(ctx context.Context, app string, p *pruning, s *appSta
 	return "", unfinalized
 }
 
-// patience is how long a deletion may be deferred. Any of the objects may be what keeps a shop closed, or may hold the
-// port or volume that a starting app needs before its own deadline.
+// patience returns how long a deletion may be deferred. An object that is to go may be what keeps the shop closed, so
+// there is no wait during an outage or its rollback. It may also hold the port or volume that a starting app needs
+// before its own deadline, so the wait is halved while any app is starting or has failed.
 func (w *Worker) patience(s *appState) time.Duration {
 	var verdict wire.Trade
 	if w.Verdict != nil {

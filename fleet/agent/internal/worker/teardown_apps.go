@@ -23,8 +23,8 @@ type neighbour struct {
 	deleting  bool     // it may have operands that it has yet to delete
 }
 
-// neighbours includes the app that asks. A team's app learns of no other owner's apps, whose objects its status would
-// name.
+// neighbours lists the site's apps, including the one that asks. An app's status may name its neighbours' objects, so a
+// team's app gets only the apps of that team.
 func (w *Worker) neighbours(ctx context.Context, s *appState) (all []neighbour, err error) {
 	names, err := records.Inventories(ctx, w.cfg.KV)
 	if err != nil {
@@ -45,7 +45,8 @@ func (w *Worker) neighbours(ctx context.Context, s *appState) (all []neighbour, 
 		case !inv.Removed && !inv.Suspended:
 			other := w.stateOf(name)
 			n.deleting = other != nil && !other.teardown.operandsDeleted.Load()
-			// What is left of an app that waits for a handover belongs to its successor.
+			// A removed app may only be waiting for another app to take over its remaining objects. It then no longer
+			// counts as leaving.
 			n.leaving, n.dependsOn = n.deleting || st.State != wire.StateWaiting, w.lastBundle(inv).DependsOn
 		}
 		all = append(all, n)
@@ -53,7 +54,8 @@ func (w *Worker) neighbours(ctx context.Context, s *appState) (all []neighbour, 
 	return all, nil
 }
 
-// lastBundle is empty for an app that was not applied in full, which then has the default deadline and no dependency.
+// lastBundle returns the bundle that an app had last. If none was applied in full, it returns an empty one, which has
+// the default deadline and no dependency.
 func (w *Worker) lastBundle(inv records.Inventory) *wire.Bundle {
 	b, err := w.depot.Bundle(inv.Bundle)
 	if err != nil {
@@ -140,7 +142,8 @@ func (w *Worker) leavingOthers(ctx context.Context, app string, s *appState) (fo
 	}
 	awaited := isAwaited(app, all)
 	for _, n := range all {
-		// An app that others wait for never waits for one that is queued itself, so the waits form no cycle.
+		// Two removals could wait for each other. To prevent that, an app that others wait for ignores the apps whose
+		// own removal is waiting.
 		if n.App == app || (awaited && n.leaving && dependentOf(n.App, all) != "") {
 			continue
 		}

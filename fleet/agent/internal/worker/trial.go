@@ -12,10 +12,13 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// try notes that something is tried from now on.
+// try begins the trial of the release with this key, unless the trial is under way or there is no good release to
+// return to.
 func (w *Worker) try(ctx context.Context, app, key string, s *appState) error {
 	t := s.trial
-	if t.Before != nil && !t.Watched(key) { // the next release is here before the last one has shown that it stays well
+	// The previous release was still being watched when this one arrived. If it is unhealthy now, it is no place to
+	// return to, and the release before it becomes the good one again.
+	if t.Before != nil && !t.Watched(key) {
 		if s.said == wire.StateProgressing || s.said == wire.StateDegraded {
 			t.Good = t.Before
 		}
@@ -28,14 +31,16 @@ func (w *Worker) try(ctx context.Context, app, key string, s *appState) error {
 	return t.Write(ctx, w.cfg.KV, app, w.epoch)
 }
 
-// passed notes that what is wanted is well. The good one before is kept while this one is watched, unless there is no way back to it.
+// passed records that the wanted release is healthy, which makes it the good one. It can still fail while it is
+// watched, so the former good release is kept as Before if a rollback to that is possible.
 func (w *Worker) passed(ctx context.Context, a wire.App, key string, s *appState) error {
 	t := s.trial
-	// Secrets may have been sealed anew, to another key.
+	// The hub may have sealed the same release's secrets to a new key. The record then needs the new ones.
 	if t.Good != nil && t.Good.Key() == key && bytes.Equal(t.Good.Secrets, a.Secrets) && t.Trying == "" && t.Bad == "" && !t.Restored {
 		return nil
 	}
-	if t.Trying == key && s.runs() && !s.progress.Hold && len(t.Good.Secrets)+len(a.Secrets) <= wire.MaxSecrets { // both are in one value
+	// The record holds the secrets of both releases, and has to fit into one value of the datastore.
+	if t.Trying == key && s.runs() && !s.progress.Hold && len(t.Good.Secrets)+len(a.Secrets) <= wire.MaxSecrets {
 		t.Before = t.Good
 	}
 	if t.Good != nil && t.Good.Key() != key {
@@ -52,7 +57,7 @@ func (w *Worker) passed(ctx context.Context, a wire.App, key string, s *appState
 	return t.Write(ctx, w.cfg.KV, a.Name, w.epoch)
 }
 
-// settle ends the watch over a release that has stayed well.
+// settle stops watching a release that has stayed healthy. From then on the app's health causes no rollback.
 func (w *Worker) settle(ctx context.Context, app, key string, s *appState) error {
 	if !s.trial.Watched(key) || !s.settled() {
 		return nil
@@ -61,7 +66,7 @@ func (w *Worker) settle(ctx context.Context, app, key string, s *appState) error
 	return s.trial.Write(ctx, w.cfg.KV, app, w.epoch)
 }
 
-// failed notes that what is wanted is bad here: from the next look on the last good one runs.
+// failed records that the wanted release has failed at this site. The next reconcile applies the good release.
 func (w *Worker) failed(ctx context.Context, a wire.App, key, reason string, t *records.Trial) error {
 	if t.Watched(key) {
 		t.Good, t.Before = t.Before, nil
@@ -74,22 +79,25 @@ func (w *Worker) failed(ctx context.Context, a wire.App, key, reason string, t *
 	return nil
 }
 
-// spent is how much has passed of a time that the wanted release may take. A power cut does not begin it anew, or a release that brings down the
-// boxes would stay; but half of it has to be seen by this server: pods need a while to start after a cut, and a clock may have jumped.
-// What images took to come is not counted.
+// spent returns how much of the deadline most the release on trial has used, not counting the time of image pulls.
+//
+// A power cut does not restart the deadline, or a release that crashes the nodes would never be rolled back. But pods
+// need time to start after a cut, and the clock may have jumped. So at most half of the deadline is counted from before
+// this server took over.
 func (s *appState) spent(most time.Duration) time.Duration {
 	seen := time.Since(s.triedAt)
 	return min(max(seen, time.Since(s.trial.Since)), seen+most/2) - s.pulled
 }
 
-// watchedLong tells whether the time is over that a release which was well may take. Only what this server has seen counts: a shop that closes right after
-// an update has its pods to start in the morning.
+// watchedLong reports whether the deadline of a watched release is over. A shop may switch off right after an update,
+// and its pods then have to start again in the morning. So only the time that this server has seen counts.
 func (s *appState) watchedLong() bool {
 	return time.Since(s.triedAt)-s.pulled > health.Deadline(s.progress)
 }
 
-// late says when a time that the app may take is over. Once a release was well, rules with less time than the app have no say in going back from it:
-// a line that is gone for a minute is no reason.
+// late returns the test of whether a health rule's time limit is over. A rule may have a shorter limit than the app.
+// Once the release has been healthy, only the app's deadline counts, so that an uplink that is down for a minute causes
+// no rollback.
 func (s *appState) late(key string) func(time.Duration) bool {
 	switch {
 	case s.spared:
@@ -102,7 +110,8 @@ func (s *appState) late(key string) func(time.Duration) bool {
 	return func(d time.Duration) bool { return time.Since(s.at)-s.pulled > d }
 }
 
-// waitForImages adds up the time in which pods have waited for their images and nothing else: slow lines are no fault of a release.
+// waitForImages adds up the time in which pods have waited only for their images. That time does not count towards the
+// deadline, because a slow uplink is no fault of the release.
 func (s *appState) waitForImages(pulls bool, now time.Time) {
 	if pulls && !s.pullsAt.IsZero() {
 		s.pulled = min(s.pulled+now.Sub(s.pullsAt), wire.PullMost)
@@ -113,19 +122,20 @@ func (s *appState) waitForImages(pulls bool, now time.Time) {
 	}
 }
 
-// runs tells whether the app has pods that go on running.
+// runs reports whether the app has long-running workloads.
 func (s *appState) runs() bool {
 	return slices.ContainsFunc(s.objects, func(r cluster.Ref) bool { return r.Group == "apps" })
 }
 
-// settled tells whether what is watched stays well: the time that it had to become well is over, and for half of that it was well without a break.
-// A program that waits half a minute for its database, and then ends, looks well again and again.
+// settled reports whether a watched release can be trusted: its deadline is over, and it has been healthy without a
+// break for half of the deadline. A container that waits half a minute for its database and then exits looks healthy
+// again after each restart, so one healthy moment is not enough.
 func (s *appState) settled() bool {
 	return s.watchedLong() && !s.wellAt.IsZero() && time.Since(s.wellAt) > health.Deadline(s.progress)/2
 }
 
-// steady lets a verdict on what is tried pass once it has been good for as long as Pace.Steady: a program that ends some seconds after its start looks
-// well until then.
+// steady delays a healthy verdict on the release on trial until it has held for the time long. A container that exits a
+// few seconds after its start looks healthy until then.
 func (s *appState) steady(v health.Verdict, now time.Time, trying bool, long time.Duration) health.Verdict {
 	if v.State != wire.StateHealthy || !s.runs() {
 		s.wellAt = time.Time{}

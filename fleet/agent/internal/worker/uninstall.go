@@ -36,7 +36,8 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 	if err != nil {
 		return nil, err
 	}
-	// An uninstaller would destroy what is meant to stay, or what a renamed app goes on with.
+	// The app's objects are meant to stay, or a renamed app goes on with them. A delete hook would destroy them, so
+	// none runs.
 	if inv.Guards.KeepOnRemoval || slices.ContainsFunc(inv.Objects, func(o cluster.Ref) bool { return others[o.Same()] }) {
 		l.Created = nil
 	} else if rel, err := releases.Stored(ctx, w.c, inv.App, l.Key); err != nil {
@@ -46,7 +47,9 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 			return nil, err
 		}
 	}
-	if s.undoes != nil && len(r.hooks) > 0 { // nobody has asked for this removal, and an uninstaller may wipe volumes
+	// The judge is taking back a new app, and no user has asked for its removal. A delete hook may wipe volumes, so
+	// none runs if the app has data.
+	if s.undoes != nil && len(r.hooks) > 0 {
 		if data, err := w.holdsData(ctx, cluster.Union(inv.Objects, l.Created)); err != nil {
 			return nil, err
 		} else if data {
@@ -104,7 +107,8 @@ func (w *Worker) finishUninstall(ctx context.Context, r *hookRun, done *pruning,
 			return err
 		}
 	}
-	// Charts often create in a hook the Secret that their StatefulSet reads.
+	// Charts often create in a hook the Secret that their StatefulSet reads. The kept objects are planned again
+	// together with the hooks' objects, so that such a Secret stays with its reader.
 	p, _, err := w.planPruning(ctx, r.app, cluster.Union(slices.Concat(done.keep, cluster.RefsOf(done.terminating)), r.Created), nil, r.guards, true)
 	if err == nil {
 		done.terminating, err = apply.Delete(ctx, w.c, r.app, p.delete)
@@ -112,12 +116,13 @@ func (w *Worker) finishUninstall(ctx context.Context, r *hookRun, done *pruning,
 	if err != nil {
 		return fmt.Errorf("delete the objects of its hooks: %w", err)
 	}
-	// A failed app's Pod Security level would go on refusing the pods of others. A kept workload may need that level.
+	// The app that is taken back may have set a Pod Security level on its namespace, which would go on refusing the
+	// pods of other apps. So its labels are removed, unless a kept workload may need that level.
 	if s.undoes != nil && r.Labelled != "" && !slices.ContainsFunc(done.keep, cluster.Ref.Rolls) {
 		if err := w.labelNamespace(ctx, r, nil); err != nil {
 			return err
 		}
-		w.reapplyOthers(r.app) // whose labels the app may have replaced
+		w.reapplyOthers(r.app) // other apps may have had their own labels on that namespace
 	}
 	done.keep, done.terminating = cluster.Union(p.keep, done.keep), slices.Concat(p.terminating, done.terminating)
 	return releases.Drop(ctx, w.c, r.app, nil)

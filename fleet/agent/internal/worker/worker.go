@@ -1,4 +1,13 @@
 // Package worker reconciles each app with its active release: hooks, pruning, drift repair, trial and rollback.
+//
+// A release of an app is identified by its key, wire.App.Key, which covers the bundle and the values. The wanted
+// release is the one that the site has activated. The good release is the last one that was healthy here. When the
+// wanted release differs from the good one, it is on trial, and if it is not healthy by its deadline the worker applies
+// the good one again. A release that passes is watched for the rest of the deadline, and can still be rolled back. See
+// records.Trial.
+//
+// Apart from that, the judge in package probation suspects recent changes when the shop stops trading. It searches for
+// the cause by taking changes back and putting them back; search.go has the worker's side of that.
 package worker
 
 import (
@@ -42,7 +51,8 @@ type Config struct {
 	Identity releases.Identity
 	Volumes  health.Volumes
 	Adopted  bool
-	KeepLogs bool // of failed containers; pointless at a site that refuses remote access
+	// Store the logs of failed containers. That is pointless at a site that refuses remote access.
+	KeepLogs bool
 	Now      func() time.Time
 	Pace     pace.Intervals
 	Log      *slog.Logger
@@ -56,7 +66,7 @@ type Orders interface {
 	WhyStopped() string
 }
 
-// Worker keeps the cluster at what was accepted, app by app.
+// Worker reconciles the cluster with the active releases, one app at a time.
 type Worker struct {
 	cfg    Config
 	log    *slog.Logger
@@ -73,7 +83,7 @@ type Worker struct {
 	Verdict func() wire.Trade
 	// NodeTransition returns when the site has last lost or regained a node. It is nil if Verdict is.
 	NodeTransition func() time.Time
-	// releasesChanged is poked when other releases may be assigned, running or good than before.
+	// releasesChanged is signalled whenever the assigned, running or good releases may have changed.
 	releasesChanged chan struct{}
 
 	mu    sync.Mutex
@@ -82,31 +92,32 @@ type Worker struct {
 	roles roles
 }
 
-// appState is what the worker remembers of an app between two looks at it. The queue lets one look at it at a time; mu guards what watches touch.
+// appState is what the worker remembers of an app between two reconciles. The queue never runs two reconciles of one
+// app at once, so most fields need no lock. mu guards those that watches and other apps' reconciles use.
 type appState struct {
-	done      string    // App.Key of what is applied in full
-	at        time.Time // when
+	done      string    // key of the release that is applied in full
+	at        time.Time // when that apply last changed something
 	verified  time.Time
 	objects   []cluster.Ref
-	sources   map[cluster.Ref]*unstructured.Unstructured // as they were applied, to put right what changes
+	sources   map[cluster.Ref]*unstructured.Unstructured // as applied, for drift repair
 	rules     []wire.HealthRule
-	hidden    []secrets.Value // that are never said
-	note      string          // what was kept although it left the app
-	alone     []string        // objects that say that they are to be left as they are
+	hidden    []secrets.Value // secret values, redacted from every status
+	note      string          // names the objects that left the app and were not deleted
+	alone     []string        // objects that are annotated to be left as they are
 	held      bool
-	fresh     bool       // the site has not had it before
-	said      wire.State // how it did at the last look
+	fresh     bool       // the app is new to the site
+	said      wire.State // the state that the last reconcile reported
 	progress  wire.Progress
 	trial     *records.Trial // nil until it was read
-	tried     string         // App.Key that this server tries
+	tried     string         // key of the release whose trial this server has begun to time
 	triedAt   time.Time
-	wellAt    time.Time     // since when what is tried or watched has been well without a break
-	pulled    time.Duration // that pods have waited for images since another release was applied
-	pullsAt   time.Time     // when they were seen to wait last; zero: they do not
+	wellAt    time.Time     // since when the release on trial or watched has been healthy without a break
+	pulled    time.Duration // time that the applied release's pods have waited for images
+	pullsAt   time.Time     // when pods were last seen waiting for images; zero if none waits
 	postponed bool          // the app's ClusterVersion waits for a window or a hold
 
 	guards   wire.Guards // of the release that is applied
-	remarks  []string    // where that release could not be followed
+	remarks  []string    // where the site had to depart from that release
 	warnings [][]string  // the last result of each of warningChecks
 	blockage apply.Blockage
 	repairs  repairs
@@ -152,7 +163,7 @@ type appState struct {
 
 const (
 	appsAtOnce = 3
-	retryMost  = 60 // times the first pause
+	retryMost  = 60 // the longest pause between retries, as a multiple of the first
 )
 
 // New returns a worker whose writes are fenced by epoch. The caller sets Orders or Guest before Run.
@@ -170,11 +181,13 @@ func (w *Worker) Begun() <-chan struct{} { return w.begun }
 // Cluster may be called only after Begun is closed.
 func (w *Worker) Cluster() *cluster.Cluster { return w.c }
 
-// ReleasesChanged is poked when the site may need other images.
+// ReleasesChanged is signalled when the site may need other images.
 func (w *Worker) ReleasesChanged() chan struct{} { return w.releasesChanged }
 
-// Accepted notes that another release is wanted than before, which may be nil. The hub hears in the same moment that the site has it and that what differs of
-// it is not judged yet, also where only values differ: it would take an app for well that never ran with them.
+// Accepted tells the worker that other releases are active now. before is the previous desired state, and may be nil.
+//
+// The next report tells the hub that the site has the new releases. So each app that differs, if only in its values,
+// becomes pending at once. Otherwise the hub would count the app as healthy before it has run with the new values.
 func (w *Worker) Accepted(before *wire.Desired) {
 	keys := map[string]string{}
 	if before != nil {
@@ -193,7 +206,8 @@ func (w *Worker) Accepted(before *wire.Desired) {
 	pace.Poke(w.releasesChanged)
 }
 
-// say notes how an app does with what was wanted when it was looked at; false when something else is wanted by now, of which that says nothing.
+// say reports the status that a reconcile has found for release a. Another release may have become active meanwhile,
+// about which the status says nothing. Then say drops the status and returns false.
 func (w *Worker) say(a wire.App, st wire.AppStatus) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -204,7 +218,7 @@ func (w *Worker) say(a wire.App, st wire.AppStatus) bool {
 	return true
 }
 
-// Wake looks at all apps: another release was accepted.
+// Wake queues a reconcile of every app.
 func (w *Worker) Wake() { w.wakeExcept(nil) }
 
 func (w *Worker) wakeExcept(skipped sets.Set[string]) {
@@ -219,7 +233,7 @@ func (w *Worker) wakeExcept(skipped sets.Set[string]) {
 	}
 	w.states.Expect(names)
 	w.mu.Lock()
-	all := slices.AppendSeq(names, maps.Keys(w.apps)) // those that are wanted, and those that were
+	all := slices.AppendSeq(names, maps.Keys(w.apps)) // the active apps, and those that are to be removed
 	w.mu.Unlock()
 	for _, name := range slices.DeleteFunc(all, skipped.Has) {
 		w.queue.Forget(name)
@@ -252,7 +266,8 @@ func (w *Worker) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// begin gets ready to work: the API answers, the newest accepted release is here, apps with an inventory are known.
+// begin retries until the API answers, the newest accepted release is loaded and the apps with an inventory are known.
+// It returns false if ctx ends first.
 func (w *Worker) begin(ctx context.Context) bool {
 	backoff := retry.Backoff{First: w.cfg.Pace.Retry, Max: time.Minute}
 	for {
@@ -300,7 +315,7 @@ func (w *Worker) prepare(ctx context.Context) error {
 	return nil
 }
 
-// drifted is called by watches: an object of an app is not as it was.
+// drifted is called by the watches when an object of an app has changed. With content, the object needs repair.
 func (w *Worker) drifted(app string, r cluster.Ref, content bool) {
 	w.mu.Lock()
 	s := w.apps[app]
@@ -313,10 +328,10 @@ func (w *Worker) drifted(app string, r cluster.Ref, content bool) {
 		s.dirty[r.Same()] = true
 		s.mu.Unlock()
 	}
-	w.queue.AddAfter(app, w.cfg.Pace.Report/2) // several changes at once are the rule
+	w.queue.AddAfter(app, w.cfg.Pace.Report/2) // changes usually come in bursts
 }
 
-// look brings one app to what is wanted, and says how it is.
+// look reconciles one app, reports its status, and schedules its next reconcile.
 func (w *Worker) look(ctx context.Context, name string) {
 	want := w.depot.Current()
 	if want == nil || ctx.Err() != nil {
@@ -325,7 +340,9 @@ func (w *Worker) look(ctx context.Context, name string) {
 	i := slices.IndexFunc(want.Apps, func(a wire.App) bool { return a.Name == name })
 	w.mu.Lock()
 	s := w.apps[name]
-	if s == nil && i >= 0 { // made here and nowhere else: an app may be wanted again while it is being removed
+	// An app may be wanted again while it is being removed. Creating its state in the reconcile, and not when a release
+	// arrives, keeps the two in order.
+	if s == nil && i >= 0 {
 		s = &appState{fresh: true, dirty: map[cluster.Ref]bool{}}
 		w.apps[name] = s
 	}
@@ -347,7 +364,7 @@ func (w *Worker) look(ctx context.Context, name string) {
 	}
 	status, again, err := w.reconcile(ctx, want, want.Apps[i], s)
 	if errors.Is(err, records.ErrDeposed) || ctx.Err() != nil {
-		return // whoever leads now goes on
+		return // the next leader continues
 	}
 	if errors.Is(err, records.ErrOvertaken) || s.trialExpired.Load() {
 		s.trial = nil
@@ -364,16 +381,19 @@ func (w *Worker) look(ctx context.Context, name string) {
 		s.said = status.State
 		w.say(want.Apps[i], status)
 		w.queue.AddRateLimited(name)
-		if s.trial != nil && s.trial.Trying != "" { // the pauses grow beyond the deadline
+		// The pauses between retries can grow longer than the trial's deadline, and the rollback must not wait for
+		// them.
+		if s.trial != nil && s.trial.Trying != "" {
 			w.queue.AddAfter(name, max(time.Until(s.trial.Since.Add(health.Deadline(s.progress))), 0)+w.cfg.Pace.Health)
 		}
-		s.trial = nil // a write that failed may have arrived all the same
+		// A write that returned an error may still have been stored, so the record is read again.
+		s.trial = nil
 		return
 	}
 	w.queue.Forget(name)
 	s.said = status.State
 	if !w.say(want.Apps[i], status) {
-		return // it is in the queue again
+		return // another release is active, and has queued the app again
 	}
 	if was.State != status.State {
 		w.log.Info("app", "app", name, "state", status.State, "text", status.Text)
@@ -388,7 +408,8 @@ func (w *Worker) look(ctx context.Context, name string) {
 	w.queue.AddAfter(name, again)
 }
 
-// reconcile does what is to be done for an app and judges it. again is when to look next if nothing happens.
+// reconcile applies what the app is to run and assesses its health. again is when the next reconcile is due if nothing
+// happens before.
 func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, s *appState) (st wire.AppStatus, again time.Duration, err error) {
 	was, _ := w.states.Of(a.Name)
 	st = wire.AppStatus{Name: a.Name, Wanted: a.Bundle, Bundle: was.Bundle, Objects: len(s.objects), State: wire.StatePending}
@@ -403,7 +424,8 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	if waits != "" && err == nil {
 		return w.whileWaiting(ctx, want, a, waits, s, st)
 	}
-	if errors.Is(err, records.ErrDeposed) || errors.Is(err, records.ErrOvertaken) { // says nothing about the release
+	// These errors come from the site's records, and must not count against the release.
+	if errors.Is(err, records.ErrDeposed) || errors.Is(err, records.ErrOvertaken) {
 		return st, 0, err
 	}
 	if hook, ok := errors.AsType[*hookError](err); ok {
@@ -444,7 +466,8 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		st.Text = s.remark()
 	}
 	st.Text = message.Join(st.Text, s.repairs.report())
-	if !back && v.State == wire.StateDegraded && s.said != wire.StateDegraded { // also where no rollback follows
+	// The log is useful even if no rollback follows.
+	if !back && v.State == wire.StateDegraded && s.said != wire.StateDegraded {
 		w.keepLog(ctx, a, s)
 	}
 	switch {
@@ -461,7 +484,9 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	}
 	switch {
 	case err != nil:
-	case s.tentative(): // no activation announces that the rollback has become final
+	case s.tentative():
+		// When the judge makes a tentative rollback final, the active release stays the same and nothing wakes the
+		// worker. So the app is polled.
 		again, err = w.cfg.Pace.Health, w.noteStandIn(ctx, a.Name, v, s)
 	case v.State == wire.StateHealthy:
 		again, err = w.judgeMetrics(ctx, run, back, s, &st)
@@ -469,21 +494,23 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	return st, again, err
 }
 
-// judge says how the app is that runs. key is of what is wanted.
+// judge assesses the health of the applied release. key is that of the wanted release.
 func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verdict {
 	most := health.Deadline(s.progress)
 	c := s.c.Cached()
 	f := health.Check(ctx, c, s.objects, s.rules, most)
 	scaled := health.ScaledToZero(ctx, c, s.objects, s.sources)
 	s.scaledDown.Store(len(scaled) > 0)
-	f.Objects = append(scaled, f.Objects...) // first: it is why the others fail
+	// A workload that is scaled to zero makes others fail, so it is named first.
+	f.Objects = append(scaled, f.Objects...)
 	if s.trial.Trying == key || s.trial.Watched(key) {
 		readers, rolled := w.readersHealth(ctx, s)
 		f.Objects, f.Starting = append(f.Objects, readers...), append(f.Starting, rolled...)
 	}
 	w.noteStartup(ctx, c.Site(), f.Starting, f.Refused, s)
 	s.waitForImages(f.Pulls, time.Now())
-	if s.postponed = health.UpgradePostponed(ctx, s.c, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
+	// While an upgrade waits for a window, the clocks restart, so that the app has its whole deadline afterwards.
+	if s.postponed = health.UpgradePostponed(ctx, s.c, s.objects); s.postponed {
 		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
 	}
 	late := s.late(key)
@@ -497,7 +524,8 @@ func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verd
 	return v
 }
 
-// goBack makes the last good release what runs from the next look on, which is at once.
+// goBack records that the wanted release has failed. The next reconcile, which the caller schedules at once, applies
+// the good release.
 func (w *Worker) goBack(ctx context.Context, a wire.App, key, reason string, s *appState, st *wire.AppStatus) error {
 	w.keepLog(ctx, a, s)
 	if err := w.failed(ctx, a, key, reason, s.trial); err != nil {
@@ -508,7 +536,7 @@ func (w *Worker) goBack(ctx context.Context, a wire.App, key, reason string, s *
 	return nil
 }
 
-// rolledBack is the state of an app that went back.
+// rolledBack returns the state and text of an app that was rolled back. v is the health of the good release.
 func rolledBack(v health.Verdict, reason string) (wire.State, string) {
 	switch v.State {
 	case wire.StateHealthy:
@@ -519,7 +547,9 @@ func rolledBack(v health.Verdict, reason string) (wire.State, string) {
 	return wire.StateProgressing, statustext.App{Rollback: statustext.RollingBack, Reason: reason}.Format()
 }
 
-// bring applies what is to run, in full or what has changed of it. waits names an app that has to be healthy first.
+// bring applies the release run: in full if it is new or due for verification, else only the objects that have drifted.
+// a is the wanted release, and back means that run is an earlier one. If another app has to be healthy first, bring
+// applies nothing and returns that app in waits.
 func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App, back bool, s *appState, st wire.AppStatus) (waits string, err error) {
 	key := run.Key()
 	moved := s.done == key && w.pruningMoved(ctx, a.Name, s)
@@ -542,13 +572,16 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 		if err != nil {
 			return "", err
 		}
-		if inv.Want != key { // what another server has applied runs already, and is kept as it is from now on
+		// If the inventory has this release, an earlier leader has applied it. It runs already, and must be maintained
+		// whatever state the dependency is in.
+		if inv.Want != key {
 			return on, nil
 		}
 	}
 	s.progress = b.Progress
 	if !back {
-		// Without its secrets nothing of it is tried: they may come later, and it must not be taken for bad then.
+		// The key that opens a release's secrets may arrive after the release. The trial begins only once they can be
+		// opened, or the wait would count as the release's failure.
 		if _, err := releases.SecretsOf(w.cfg.Identity, run, b); err != nil {
 			return "", err
 		}
@@ -559,7 +592,9 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 			s.tried, s.triedAt, s.wellAt = key, time.Now(), time.Time{}
 		}
 	}
-	if s.fresh { // a new leader says nothing of what the one before has applied until it was judged
+	// A new app is reported as pending. An app that an earlier leader has applied is not fresh, and gets no status
+	// until its health is known.
+	if s.fresh {
 		s.fresh = false
 		w.states.Set(st)
 	}
