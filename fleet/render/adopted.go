@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/internal/contract/annotation"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 )
@@ -35,9 +36,9 @@ func missingComponent(o *object) string {
 		return "the ingress class " + annotation.Class
 	case o.id().Group == "multicluster.x-k8s.io":
 		return "services between sites"
-	case wantsNetwork(o):
+	case manifest.WantsNetwork(o.data):
 		return "a further network"
-	case wantsCertificate(o):
+	case manifest.WantsCertificate(o.data):
 		return "a certificate from atoll"
 	}
 	return ""

@@ -1,11 +1,8 @@
 package render
 
 import (
-	"fmt"
-
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/skew"
-	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/pkg/version"
 )
 
@@ -53,35 +50,4 @@ func kubernetesByAtoll(sites []Site) map[string]skew.Minor {
 	}
 	known[version.Version] = skew.Own()
 	return known
-}
-
-// clusterVersionProblems checks the annotation, which is easily forgotten when the version is raised.
-func (w *work) clusterVersionProblems(o *object, filled wire.Manifest, g guesses) []schema.Problem {
-	t, ok := skew.TargetOf(filled)
-	if !ok {
-		return nil
-	}
-	p := schema.Problem{Path: []string{"metadata", "annotations", skew.Annotation}}
-	stated, known := skew.MinorOf(t.Kubernetes), w.kubernetesOf[t.Atoll]
-	p.Try = `set it to the minor version of k8s.io/kubernetes in that binary's "atoll version", such as "1.37"`
-	if known != 0 {
-		p.Try = fmt.Sprintf("set it to %q", known)
-	}
-	switch {
-	case g.at(p):
-		return nil
-	case t.Kubernetes == "":
-		w.warnOf(o.finding(p.Path, "is missing, and the hub needs it to keep sites from skipping a Kubernetes minor version", p.Try))
-		return nil
-	case stated == 0:
-		p.Text = fmt.Sprintf("%q is not a Kubernetes version", t.Kubernetes)
-	case known != 0 && known != stated:
-		p.Text = fmt.Sprintf("is %s, but atoll %s has Kubernetes %s", stated, t.Atoll, known)
-	case known == 0 && stated > skew.Own()+1:
-		w.warnOf(o.finding(p.Path, fmt.Sprintf("is %s, far ahead of this atoll's %s", stated, skew.Own()), p.Try))
-		return nil
-	default:
-		return nil
-	}
-	return []schema.Problem{p}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 )
 
 // hook is an object of a chart that runs at certain events only.
@@ -30,7 +31,7 @@ func (o *object) named() *object {
 	}
 	named := *o
 	named.prefix = prefix
-	named.data, _ = deepCopy(o.data).(wire.Manifest)
+	named.data, _ = manifest.Copy(o.data).(wire.Manifest)
 	named.metadata()["name"] = prefix + "xxxxx"
 	return &named
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/series"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
@@ -63,7 +64,7 @@ func targetMistake(v *variant, rule *wire.MetricRule) (text, try string) {
 		}
 		var set labels.Set
 		switch namespace := cmp.Or(o.id().Namespace, v.app.Namespace, "default"); {
-		case !convert(dryrun.At(pod, []string{"metadata", "labels"}), &set) || set == nil || !selector.Matches(set):
+		case !manifest.Convert(dryrun.At(pod, []string{"metadata", "labels"}), &set) || set == nil || !selector.Matches(set):
 		case namespace != rule.Namespace:
 			text, try = fmt.Sprintf("looks in namespace %s, and %s is not there", rule.Namespace, o.id()), "correct namespace"
 		case !hasPort(pod, rule.Port):
@@ -79,7 +80,7 @@ func targetMistake(v *variant, rule *wire.MetricRule) (text, try string) {
 func hasPort(pod wire.Manifest, port string) bool {
 	type container struct{ Ports []struct{ Name string } }
 	var spec struct{ Containers, InitContainers []container }
-	if _, err := strconv.Atoi(port); err == nil || !convert(pod["spec"], &spec) {
+	if _, err := strconv.Atoi(port); err == nil || !manifest.Convert(pod["spec"], &spec) {
 		return true
 	}
 	return slices.ContainsFunc(append(spec.Containers, spec.InitContainers...), func(c container) bool {

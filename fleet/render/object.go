@@ -11,13 +11,14 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
 // SchemaAnnotation with the value "off" lets an object of an unknown kind pass, whose definition sites have from elsewhere.
-const SchemaAnnotation = "fleet.atoll.dev/schema"
+const SchemaAnnotation = manifest.SchemaAnnotation
 
 // object is one Kubernetes object with the place that it comes from.
 type object struct {
@@ -44,36 +45,15 @@ type source struct {
 }
 
 // id names an object among those of a site.
-type id struct{ Group, Kind, Namespace, Name string }
+type id = manifest.ID
 
-func (o *object) id() id {
-	apiVersion, _ := o.data["apiVersion"].(string)
-	group, _, grouped := strings.Cut(apiVersion, "/")
-	if !grouped {
-		group = ""
-	}
-	m := o.metadata()
-	namespace, _ := m["namespace"].(string)
-	name, _ := m["name"].(string)
-	return id{group, o.kind(), namespace, name}
-}
-
-func (i id) String() string {
-	if i.Namespace == "" {
-		return i.Kind + " " + i.Name
-	}
-	return i.Kind + " " + i.Namespace + "/" + i.Name
-}
+func (o *object) id() id { return manifest.IDOf(o.data) }
 
 func (o *object) kind() string { s, _ := o.data["kind"].(string); return s }
 
 func (o *object) metadata() map[string]any { m, _ := o.data["metadata"].(map[string]any); return m }
 
-func (o *object) annotation(name string) string {
-	a, _ := o.metadata()["annotations"].(map[string]any)
-	s, _ := a[name].(string)
-	return s
-}
+func (o *object) annotation(name string) string { return manifest.Annotation(o.data, name) }
 
 // finding says what is wrong at a place in the object.
 func (o *object) finding(at []string, text, try string) repo.Finding {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
@@ -59,7 +60,7 @@ func guessAgain(o *object, values map[string]any, guessed map[string]bool) map[s
 			others[name] = !x
 		}
 	}
-	tree, err := deepCopy(o.data), error(nil)
+	tree, err := manifest.Copy(o.data), error(nil)
 	if !wire.Untouched(o.data) {
 		tree, err = wire.Fill(tree, others)
 	}
@@ -97,17 +98,13 @@ func (w *work) objections(o *object, filled map[string]any, g guesses) []schema.
 	if problems = append(problems, refused...); len(problems) > 0 {
 		return problems
 	}
-	w.warnOfCoreDNS(o, filled, g)
-	w.warnOfSubnets(o, filled, g)
-	w.warnOfTradeChecks(o, filled, g)
-	return slices.Concat(settingsProblems(o, filled, g), w.serviceProblems(o, filled, g), w.deviceProblems(o, filled, g),
-		w.clusterVersionProblems(o, filled, g), w.confirmationProblems(o, filled, g), w.certificateProblems(o, filled, g))
+	return w.checkObject(o, filled, g)
 }
 
 // refused is what an API server says of an object, without what is known of it already.
 func (w *work) refused(filled map[string]any, known []schema.Problem) (refused []schema.Problem, warnings []dryrun.Problem) {
 	if len(known) > 0 {
-		filled, _ = deepCopy(filled).(map[string]any)
+		filled, _ = manifest.Copy(filled).(map[string]any)
 		for _, p := range known {
 			forget(filled, p.Path)
 		}
@@ -160,7 +157,7 @@ func (s server) defines(o *object) {
 	s.definitions[kind] = append(s.definitions[kind], o)
 }
 
-func textAt(node any, path ...string) string { s, _ := dryrun.At(node, path).(string); return s }
+func textAt(node any, path ...string) string { return manifest.Text(node, path...) }
 
 // define learns the kind of an object if the repository defines it. What is wrong with the definition is said where that is checked.
 func (w *work) define(o *object) {

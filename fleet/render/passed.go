@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
@@ -64,7 +65,7 @@ func (w *work) sumVariant(v *variant) checksum {
 		text = append(text, w.newest.Version...)
 	}
 	for _, o := range v.all() {
-		if wire.Untouched(o.data) || !hasHoles(o.data) {
+		if wire.Untouched(o.data) || !manifest.HasHoles(o.data) {
 			continue
 		}
 		apiVersion := textAt(o.data, "apiVersion")

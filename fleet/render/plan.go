@@ -77,7 +77,7 @@ func makePlan(ctx context.Context, w *work, r *Result, previous Index) Plan {
 	c := &comparison{r: r, previous: previous, changes: map[string]map[[2]wire.Digest]int{}, values: map[string]int{}, decoded: map[wire.Digest]*contents{}, bytes: map[[2]wire.Digest]int64{}}
 	c.older = map[[2]wire.Digest]int{}
 	c.replaced, p.Warnings = checkUpdates(w, c)
-	checkStorage(w, c)
+	w.checkStep(c)
 	p.Warnings = slices.Concat(p.Warnings, c.referenceWarnings(), w.warnings)
 	images := newImageCosts(ctx, w, c)
 	for _, s := range w.sites {

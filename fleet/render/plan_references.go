@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/podneeds"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
@@ -103,9 +104,9 @@ func (c *comparison) lostEntries(step [2]wire.Digest) (lost []configEntry) {
 		deleted[r.Object] = r.Held == ""
 	}
 	for i, before := range c.contents(step[0]).objects {
-		if wantsCertificate(before) {
+		if manifest.WantsCertificate(before.data) {
 			after := cmp.Or(c.contents(step[1]).objects[i], before)
-			if secret := certificateSecret(before); deleted[i.String()] || certificateSecret(after) != secret {
+			if secret := manifest.CertificateSecret(before.data); deleted[i.String()] || manifest.CertificateSecret(after.data) != secret {
 				lost = append(lost, configEntry{object: secret})
 			}
 		}
@@ -139,9 +140,9 @@ func dataKeys(o *object) (keys []string) {
 func (c *contents) readers() map[configEntry][]string {
 	readers := map[configEntry][]string{}
 	for i, o := range c.objects {
-		at, hasPods := podTemplateAt(i)
+		at, hasPods := manifest.PodTemplateAt(i)
 		var pod corev1.PodSpec
-		if !hasPods || i.Kind == "Job" || !convert(referringFields(dryrun.At(o.data, append(at, "spec"))), &pod) {
+		if !hasPods || i.Kind == "Job" || !manifest.Convert(referringFields(dryrun.At(o.data, append(at, "spec"))), &pod) {
 			continue
 		}
 		for _, r := range podneeds.ToRun(&pod) {
@@ -165,4 +166,14 @@ func referringFields(pod any) map[string]any {
 		}
 	}
 	return map[string]any{"containers": reduced, "volumes": field(pod, "volumes")}
+}
+
+// issues reports whether a Service of an app makes the site create a Secret.
+func (c *contents) issues(secret id) bool {
+	for _, o := range c.objects {
+		if manifest.WantsCertificate(o.data) && manifest.CertificateSecret(o.data) == secret {
+			return true
+		}
+	}
+	return false
 }

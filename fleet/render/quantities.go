@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/quantity"
 )
@@ -58,7 +59,7 @@ func (w *work) refuseHugeValues() {
 			findings, checked := known[use{a.v, a.key}]
 			if !checked {
 				for _, o := range a.v.all() {
-					findings = append(findings, w.hugeQuantities(o.named(), withValues(o.data, w.valuesAt(a)))...)
+					findings = append(findings, w.hugeQuantities(o.named(), manifest.Fill(o.data, w.valuesAt(a)))...)
 				}
 				findings = findings.Sorted()
 				known[use{a.v, a.key}] = findings

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/internal/textfile"
+	"github.com/atollhq/atoll/fleet/render/internal/check"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
@@ -24,13 +25,7 @@ func forTeam(team *repo.Team, try string) string {
 	})
 }
 
-// byPlatform words an action that only the platform can take. team is nil for the platform.
-func byPlatform(team *repo.Team, action string) string {
-	if team == nil {
-		return action
-	}
-	return "ask the platform team to " + action
-}
+func byPlatform(team *repo.Team, action string) string { return check.ByPlatform(team, action) }
 
 // forSource replaces a remedy that works only on a file of the user's repository.
 func (w *work) forSource(v *variant, f repo.Finding) repo.Finding {

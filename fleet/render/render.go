@@ -18,6 +18,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/render/apart"
+	"github.com/atollhq/atoll/fleet/render/internal/check"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
@@ -169,9 +171,7 @@ func (w *work) render(ctx context.Context, sites []Site, previous Index) (*Resul
 	w.addLayoutFindings()
 	w.sites = w.allSites(sites)
 	w.keepOwnersSites()
-	if !r.Accepted {
-		w.checkRequire()
-	}
+	w.check(check.Targets)
 	for _, app := range fleet.Apps {
 		if ctx.Err() != nil {
 			return nil, repo.Findings{{File: app.File, Text: "not rendered: " + ctx.Err().Error(), Try: "push again"}}
@@ -198,9 +198,8 @@ func (w *work) render(ctx context.Context, sites []Site, previous Index) (*Resul
 	w.checkSites(ctx)
 	if !r.Accepted {
 		w.scanSecrets()
-		w.warnOfSelectors()
-		w.warnOfTimeZones()
 	}
+	w.check(check.Repository)
 	if len(w.findings) > 0 {
 		return nil, w.findings.Sorted()
 	}
@@ -432,8 +431,8 @@ func sampleValue(v repo.Variable) any {
 func (w *work) checkFilled(o *object, values map[string]any, guessed map[string]bool, site *place) {
 	o = o.named()
 	filled := o.data
-	if !wire.Untouched(o.data) && hasHoles(o.data) {
-		tree, err := wire.Fill(deepCopy(o.data), values)
+	if !wire.Untouched(o.data) && manifest.HasHoles(o.data) {
+		tree, err := wire.Fill(manifest.Copy(o.data), values)
 		for _, e := range unjoin(err) {
 			if f, ok := e.(*wire.FillError); ok && site == nil { //nolint:errorlint // made by Fill, unjoined
 				w.add(o.finding(f.Path, "${"+f.Name+"} "+f.Text, fillHint(f.Name, values)))

@@ -8,11 +8,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
 // ClearTextAnnotation with the value "allowed" lets a Secret pass that holds nothing worth hiding.
-const ClearTextAnnotation = "fleet.atoll.dev/clear-text"
+const ClearTextAnnotation = manifest.ClearTextAnnotation
 
 // secretPattern is a text that is a secret wherever it stands.
 type secretPattern struct {

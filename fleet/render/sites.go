@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render/internal/check"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
@@ -75,9 +76,7 @@ func (w *work) checkSites(ctx context.Context) {
 	general := w.warnings
 	w.warnings = nil // the plan shows the first warnings only, and those about sites matter most
 	w.warnOfUnfit()
-	w.warnOfCapacity()
-	w.checkLineups()
-	w.checkDevices()
+	w.check(check.Sites)
 	w.warnings = append(w.warnings, general...)
 }
 

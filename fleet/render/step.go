@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
@@ -44,7 +45,7 @@ func (s objectStep) guardedKinds(app *repo.App, i id) (kinds []string) {
 
 // outcome returns the objects that cannot be changed in place, given the values of variables before and after.
 func (s *step) outcome(old, now map[string]any) map[id]objectStep {
-	old, now = valuesIn(s.before.bundle, old), valuesIn(s.after.bundle, now)
+	old, now = manifest.ValuesIn(s.before.bundle, old), manifest.ValuesIn(s.after.bundle, now)
 	out := map[id]objectStep{}
 	for i, after := range s.after.objects {
 		before := s.before.objects[i]
@@ -75,7 +76,7 @@ func (s *step) compare(before, after *object, old, now map[string]any) objectSte
 	case after.annotation(SchemaAnnotation) == "off", allowed(s.app.Allow.Schema, after):
 		return objectStep{}
 	}
-	from, to := withValues(before.data, old), withValues(after.data, now)
+	from, to := manifest.Fill(before.data, old), manifest.Fill(after.data, now)
 	encrypted := secrets.IsEncrypted(from) || secrets.IsEncrypted(to)
 	if i.Group == "" && i.Kind == "Secret" && (encrypted || s.before.bundle.Chart != nil || s.after.bundle.Chart != nil) {
 		from, to = withoutSecretData(from), withoutSecretData(to) // ciphertext and placeholders say nothing about a change
@@ -114,31 +115,6 @@ func usesVariables(node any, values map[string]any) bool {
 		}
 	}
 	return false
-}
-
-// valuesIn resolves a bundle's variables as a site does, and passes over values that the bundle does not take.
-func valuesIn(b *wire.Bundle, given map[string]any) map[string]any {
-	values := map[string]any{}
-	for name, v := range b.Variables {
-		if typed, err := wire.Typed(v.Type, given[name]); err == nil {
-			values[name] = typed
-		} else if resolved, err := wire.Resolve(map[string]wire.Variable{name: v}, nil); err == nil {
-			values[name] = resolved[name]
-		}
-	}
-	return values
-}
-
-// withValues returns the object with its variables filled in, or as it is where that fails.
-func withValues(data, values map[string]any) map[string]any {
-	if wire.Untouched(data) || !hasHoles(data) {
-		return data
-	}
-	tree, err := wire.Fill(deepCopy(data), values)
-	if filled, ok := tree.(map[string]any); ok && err == nil {
-		return filled
-	}
-	return data
 }
 
 func withoutSecretData(secret map[string]any) map[string]any {

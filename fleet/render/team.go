@@ -33,7 +33,7 @@ type Change struct {
 }
 
 // RenderChange is Render for a fleet with teams. It checks and plans the apps of the commit's owner, and then checks
-// those against the other owners' apps: see ownersCheck. The result has the apps of all owners.
+// those against the other owners' apps. The result has the apps of all owners.
 func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change, sites []Site, previous Index) (*Result, repo.Findings) {
 	if len(fleet.Teams) == 0 {
 		return r.Render(ctx, fleet, sites, previous)
@@ -87,12 +87,11 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 			own.Plan.Warnings = append(own.Plan.Warnings, describeHandover(app, owners[app], previous, all))
 		}
 	}
-	joint := newOwnersCheck(ownWork, allWork, all, previous)
-	joint.run(ownWork, ownPrevious)
-	if len(joint.findings) > 0 {
-		return nil, joint.findings.Sorted()
+	allWork.checkAcrossOwners(ownWork, all, previous, ownPrevious)
+	if len(allWork.findings) > 0 {
+		return nil, allWork.findings.Sorted()
 	}
-	across := slices.DeleteFunc(joint.warnings, func(text string) bool {
+	across := slices.DeleteFunc(allWork.warnings, func(text string) bool {
 		return slices.Contains(own.Plan.Warnings, text)
 	})
 	own.Plan.Warnings = append(across, own.Plan.Warnings...)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render/internal/check"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
@@ -184,7 +185,8 @@ func (u updateTally) addBlocked(c *comparison, o groupOutcome) {
 			b.first, b.v, b.objectStep = o.g.first, o.t.v, step
 		}
 		b.sites += o.g.sites
-		unhealthy := o.t.unhealthy || claimExceedsQuota(c.contents(o.t.from).objects[i], app.Team) // before sites say so
+		old := c.contents(o.t.from).objects[i]
+		unhealthy := o.t.unhealthy || (old != nil && check.ClaimExceedsQuota(old.data, app.Team)) // before sites say so
 		b.unhealthy, b.beyondRequest = b.unhealthy || unhealthy, b.beyondRequest || !step.lowersRequest(i)
 		if !o.t.assignedAgain {
 			b.failsBehind, b.failsCurrent = b.failsBehind || o.t.behind, b.failsCurrent || !o.t.behind
@@ -272,14 +274,5 @@ func (b *blockedUpdate) finding(i id, p dryrun.Problem) repo.Finding {
 	if n := slices.IndexFunc(b.v.objects, func(o *object) bool { return o.id() == i }); n >= 0 {
 		o = b.v.objects[n]
 	}
-	return namedFinding(o, p.Path, text, try)
-}
-
-// namedFinding is a finding that always names its object, for causes that the line in the file does not show.
-func namedFinding(o *object, at []string, text, try string) repo.Finding {
-	f := o.finding(at, text, try)
-	if name := o.id().String() + ": "; !strings.HasPrefix(f.Text, name) {
-		f.Text = name + f.Text
-	}
-	return f
+	return o.view().NamedFinding(p.Path, text, try)
 }

@@ -1,7 +1,11 @@
 package render
 
 import (
+	"slices"
+
 	"github.com/atollhq/atoll/fleet/internal/skew"
+	"github.com/atollhq/atoll/fleet/render/internal/check"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/fleet/repo"
 )
@@ -28,8 +32,11 @@ type work struct {
 	oldest, newest *schema.Kinds         // without custom kinds; newest is nil if it is the same
 	kubernetesOf   map[string]skew.Minor // by version of atoll
 
-	platform   func() []*variant // the platform's apps, while a team's commit is checked; else nil
-	shortfalls []shortfallAt
+	platform func() []*variant // the platform's apps, while a team's commit is checked; else nil
+
+	// checked is what the push checks were last shown, and checkedAt the stage for which that was built.
+	checked   *check.Commit
+	checkedAt check.Stage
 
 	variantSums map[*variant]checksum
 }
@@ -45,3 +52,34 @@ func (w *work) add(f repo.Finding) {
 		w.findings = append(w.findings, f)
 	}
 }
+
+func (w *work) warnOf(f repo.Finding) { w.warn(f.String()) }
+
+// valuesAt returns the values of an app's variables at a site, with samples where the site has none.
+func (w *work) valuesAt(a *onSite) manifest.Values { return w.withSamples(a.v.app, a.values) }
+
+func (w *work) withSamples(app *repo.App, given manifest.Values) manifest.Values {
+	values := manifest.Values{}
+	for name, d := range w.declared(app) {
+		values[name] = sampleValue(d)
+		if value, ok := given[name]; ok {
+			values[name] = value
+		}
+	}
+	return values
+}
+
+// siteWithoutLabels stands for the first site of a fleet that has none yet.
+func (w *work) siteWithoutLabels() *place {
+	s := &place{declared: true}
+	for _, v := range w.variants {
+		if v.app.Wants(nil, nil) && slices.Equal(v.overlays, v.app.OverlaysFor(nil, nil)) {
+			a := &onSite{v: v}
+			s.setValues(a, w.fleet.ValuesFor(v.app, nil, nil))
+			s.apps = append(s.apps, a)
+		}
+	}
+	return s
+}
+
+func (o *object) is(group, kind string) bool { return manifest.Is(o.data, group, kind) }
