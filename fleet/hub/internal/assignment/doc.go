@@ -22,8 +22,8 @@
 // The span of an app is the run of releases that have what its current rollout brings. For pos that is r-000002 to
 // r-000003, since both have p2. A site has the change if its release of the app lies in the span.
 //
-// Content is approved once its rollout has passed all waves. So m2 is approved and p2 is not. When r-000002-pos took pos
-// over, it recorded a Baseline: pos was approved in r-000001. An undo returns there.
+// Content is approved once its rollout has passed all waves. So m2 is approved and p2 is not. When r-000002-pos took
+// pos over, it recorded a Baseline: pos was approved in r-000001. An undo returns there.
 //
 // An Assignment is one release name, with an override for each app that comes from another release. The newest started
 // main rollout, r-000003, sets the name (Rollout.namesRelease). A site gets the name without getting p2 early:
@@ -38,13 +38,13 @@
 // # Words
 //
 // A rollout is stopped if it is halted (by the hub), held or undone (by a user). It is active while steering it has an
-// effect, which lasts after it is done. A queued rollout waits for the current one of its apps. A queued site is assigned
-// the release and waits for its turn to activate it. An owner is the platform or a team, and never a rollout.
+// effect, which lasts after it is done. A queued rollout waits for the current one of its apps. A queued site is
+// assigned the release and waits for its turn to activate it. An owner is the platform or a team.
 //
 // # Where to read
 //
 //   - ledger.go, current.go, approved.go, undo.go: what follows from the rollouts alone.
-//   - observe.go, health.go, sites.go: Ledger.Observe summarises each site, and Sites.Decide returns a rollout's next Step.
+//   - observe.go, health.go, sites.go: Ledger.Observe summarises each site, and Sites.Decide returns the next Step.
 //   - assignment.go: Advance, Reassign and Revert, the only ways in which an assignment changes.
 //   - terms.go, staging.go, jumps.go: when a site may activate what it is assigned.
 //   - legacy.go: the records of hubs before 0.5. Skip it on a first reading.

@@ -1,7 +1,7 @@
 // Package desired is the only writer of the sites' desired state.
 //
-// Callers decide which releases a site is to run, as a assignment.Assignment; this package renders those releases for the
-// site and stores the result. Its lock also serialises assigning with making a release, so that no site is assigned
+// Callers decide which releases a site is to run, as an assignment.Assignment; this package renders those releases for
+// the site and stores the result. Its lock also serialises assigning with making a release, so that no site is assigned
 // anything between the drafting of a release's rollouts and their creation.
 package desired
 

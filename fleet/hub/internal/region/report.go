@@ -55,7 +55,8 @@ func (r *Region) active() (regionapi.Release, []activeRollout, error) {
 		}
 		apps := one.Apps
 		if one.IsConvertedCatchAll() {
-			// An undone catch-all is converted with all apps. The parent would wait for it in the rollouts of every app.
+			// A catch-all that was undone is converted with all apps, changed or not. The parent would wait for it in
+			// the rollouts of every app, so only the changed ones are reported.
 			apps = slices.DeleteFunc(slices.Clone(apps), func(app string) bool { return !one.Changed[app] })
 			if len(apps) == 0 && one.Spec.Release != release.Name {
 				continue
