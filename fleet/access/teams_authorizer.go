@@ -48,7 +48,8 @@ func forTeam(ctx context.Context, scope Scope, q authorizer.Attributes) bool {
 		return OfTeams(resource) && (sub == "" || sub == "status") && (limited || (resource == "sources" && role >= Viewer))
 	}
 	// Admission knows the rollout's team, and what the change does.
-	return resource == "rollouts" && sub == "" && (verb == "update" || verb == "patch") && scope.OperatesTeam() && (limited || !scope.teamOnly)
+	steers := resource == "rollouts" && sub == "" && (verb == "update" || verb == "patch")
+	return steers && scope.OperatesTeam() && (limited || !scope.teamOnly)
 }
 
 // harmless reports whether a request says nothing about the fleet: discovery, health, and questions about the caller.

@@ -74,7 +74,9 @@ func (c *Client) SetSigningKeys(ctx context.Context, name string, keys []byte) e
 	if _, err := kinds.Client[api.Source](c.objects).Patch(ctx, name, types.MergePatchType, body, metav1.PatchOptions{}); err != nil {
 		return fmt.Errorf("change source %s: %w", name, err)
 	}
-	if old, next := source.Spec.Verify, patch.Spec.Verify; old != nil && strings.HasPrefix(old.SecretRef, prefix) && (next == nil || *next != *old) {
+	old, next := source.Spec.Verify, patch.Spec.Verify
+	replaced := old != nil && (next == nil || *next != *old)
+	if replaced && strings.HasPrefix(old.SecretRef, prefix) {
 		_ = secrets.Delete(ctx, old.SecretRef, metav1.DeleteOptions{}) // public keys that nothing names do no harm
 	}
 	return nil

@@ -45,7 +45,8 @@ func MarkChanges(ctx context.Context, c *cluster.Cluster, objects []*unstructure
 		}
 		at := ChangedAt(live)
 		added := live == nil && installed && !slices.ContainsFunc(returning, cluster.RefOf(o).Is)
-		if newRelease && !cluster.Marked(cluster.LeftAlone, o) && (added || (live != nil && !cluster.Marked(cluster.LeftAlone, live) && DataDiffers(o, live))) {
+		edited := func() bool { return live != nil && !cluster.Marked(cluster.LeftAlone, live) && DataDiffers(o, live) }
+		if newRelease && !cluster.Marked(cluster.LeftAlone, o) && (added || edited()) {
 			at = now
 		}
 		if at == "" {

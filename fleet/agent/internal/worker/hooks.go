@@ -261,7 +261,9 @@ type hookStatus struct {
 
 // protectedHook reports whether a hook's object holds data that no delete policy may remove.
 func protectedHook(live *unstructured.Unstructured, guards wire.Guards) bool {
-	return ssautils.IsCRD(live) || guards.Keeps(cluster.RefOf(live).Wire(), false) != "" || (cluster.Marked(cluster.NeverDeleted, live) && !runsToEnd(live))
+	guarded := guards.Keeps(cluster.RefOf(live).Wire(), false) != ""
+	markedToStay := cluster.Marked(cluster.NeverDeleted, live) && !runsToEnd(live)
+	return ssautils.IsCRD(live) || guarded || markedToStay
 }
 
 func deleteHook(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstructured, guards wire.Guards) error {

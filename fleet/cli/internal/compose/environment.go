@@ -113,7 +113,9 @@ func (t *translator) isSecretWord(words []string, i int) bool {
 	if i > 0 && (!assigns || !strings.HasPrefix(flag, "-")) {
 		flag, value = words[i-1], words[i]
 	}
-	isFlag := (strings.HasPrefix(flag, "-") && !strings.ContainsAny(flag, "= ") && secretName.MatchString(flag)) || (loginFlag.MatchString(flag) && login.MatchString(value))
+	namesSecret := strings.HasPrefix(flag, "-") && !strings.ContainsAny(flag, "= ") && secretName.MatchString(flag)
+	givesLogin := loginFlag.MatchString(flag) && login.MatchString(value)
+	isFlag := namesSecret || givesLogin
 	if t.holdsSecret(words[i]) || (isFlag && !harmless.MatchString(value) && !strings.HasPrefix(value, "--")) {
 		return true
 	}

@@ -31,7 +31,8 @@ type Failure struct {
 func (r *Rollout) FailuresAt(s *sites.Seat, reported []wire.AppStatus, now time.Time) []Failure {
 	var failed, late []Failure
 	for _, st := range reported {
-		if !r.Assesses(st.Name) || st.Kept() || s.Unfit[st.Name] != "" || (!r.Policy.Undo && slices.Contains(r.KnownFailures[s.Site], st.Name)) {
+		failedBefore := !r.Policy.Undo && slices.Contains(r.KnownFailures[s.Site], st.Name)
+		if !r.Assesses(st.Name) || st.Kept() || s.Unfit[st.Name] != "" || failedBefore {
 			continue
 		}
 		var assigned wire.Digest // stays empty for a removal

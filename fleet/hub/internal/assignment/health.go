@@ -114,7 +114,8 @@ func (r *Rollout) starting(s *sites.Seat) bool {
 		if s.Unfit[st.App] != "" {
 			return false
 		}
-		return (st.State == wire.StateProgressing || st.State == wire.StateWaiting) && r.Assesses(st.App) && slices.Contains(s.Apps, sites.ToldApp{App: st.App, Bundle: st.Wanted})
+		onItsWay := st.State == wire.StateProgressing || st.State == wire.StateWaiting
+		return onItsWay && r.Assesses(st.App) && slices.Contains(s.Apps, sites.ToldApp{App: st.App, Bundle: st.Wanted})
 	})
 }
 

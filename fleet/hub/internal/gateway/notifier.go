@@ -201,7 +201,9 @@ func (n *notifier) reconcile(ctx context.Context, name string) error {
 	// If the row does not show this session, a poke makes the site say hello, which corrects the row.
 	st := row.Status
 	recorded := st.Phase == api.PhaseConnected && st.Hub == n.hubID
-	if recorded && !edited && !hostorder.Unheard(st.HostUpdate) && (st.DesiredGeneration == st.Generation || n.wasNotified(name, st.DesiredGeneration)) {
+	hasNews := edited || hostorder.Unheard(st.HostUpdate)
+	knowsGeneration := st.DesiredGeneration == st.Generation || n.wasNotified(name, st.DesiredGeneration)
+	if recorded && !hasNews && knowsGeneration {
 		return nil
 	}
 	err := n.poke(ctx, name, st.DesiredGeneration)

@@ -41,7 +41,10 @@ func (g *Gateway) serveRekey(r *http.Request, who user.Info) (*hubapi.Rekey, err
 		g.cfg.Audit("site.rekey.refused", who.GetName(), "site", site, "why", err.Error())
 		return route.Fail(status, err)
 	}
-	if scope := g.cfg.Gate.Scope(who); !scope.Everywhere(access.Administer) && (!scope.Bounded() || g.cfg.Gate.MaySite(who, access.Administer, site) != nil) {
+	scope := g.cfg.Gate.Scope(who)
+	adminOfSite := scope.Everywhere(access.Administer) ||
+		(scope.Bounded() && g.cfg.Gate.MaySite(who, access.Administer, site) == nil)
+	if !adminOfSite {
 		return nil, refuse(http.StatusForbidden, remedy.Wrap(fmt.Errorf("%s is not an admin of a site named %s", who.GetName(), site),
 			"check the name, or let an administrator run: atoll fleet user grant %s --role admin --sites SELECTOR", who.GetName()))
 	}

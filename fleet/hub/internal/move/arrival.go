@@ -217,7 +217,8 @@ func (s *Service) cancelArrival(ctx context.Context, k known, by string) error {
 // arrive serves a site's Arrive. The comparison is repeated, because days may have passed since the order.
 func (s *Service) arrive(ctx context.Context, k known, cert *x509.Certificate, r sitemove.Request) (none wire.Enrolled, err error) {
 	a := k.arrival
-	if a == nil || a.Epoch < r.Epoch || (a.Epoch > r.Epoch && k.expected()) || k.identity.Key != enrol.KeyHashOf(cert) || !k.identity.Revoked.IsZero() {
+	knownMove := a != nil && (a.Epoch == r.Epoch || (a.Epoch > r.Epoch && !k.expected()))
+	if !knownMove || k.identity.Key != enrol.KeyHashOf(cert) || !k.identity.Revoked.IsZero() {
 		return none, route.Fail(http.StatusForbidden, errors.New("the hub does not expect this site with this key"))
 	}
 	if k.expected() {

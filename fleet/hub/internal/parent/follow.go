@@ -137,7 +137,8 @@ func (f *follower) take(ctx context.Context, report *regionapi.Report) error {
 	if report.State != nil {
 		last.State = *report.State
 		// A hub that was restored, or has taken on a hub with a history, must number its next release above the region's.
-		if number, ok := assignment.ReleaseNumber(last.State.Release.Name); ok && number < 1e6 && (report.First || last.State.Release != before.State.Release) {
+		isNews := report.First || last.State.Release != before.State.Release
+		if number, ok := assignment.ReleaseNumber(last.State.Release.Name); ok && number < 1e6 && isNews {
 			if err := f.cfg.Sites.SkipReleases(ctx, number); err != nil {
 				return err
 			}

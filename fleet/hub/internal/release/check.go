@@ -205,8 +205,12 @@ func (p *Publisher) takeChecked(sourceName, commit string) checkedCommit {
 func (p *Publisher) capabilityChanged(rendered []render.Site) bool {
 	return slices.ContainsFunc(rendered, func(then render.Site) bool {
 		now, known := p.cfg.Sites.Remembered(then.Name)
-		return known && ((then.Capability != nil && *then.Capability != now.Status.AssumedCapability()) || then.Adopted != now.Status.Adopted ||
-			skew.NewSite(then.Atoll, then.Kubernetes, then.OtherKubernetes) != skew.SiteOf(&now.Status))
+		if !known {
+			return false
+		}
+		otherLevel := then.Capability != nil && *then.Capability != now.Status.AssumedCapability()
+		otherVersions := skew.NewSite(then.Atoll, then.Kubernetes, then.OtherKubernetes) != skew.SiteOf(&now.Status)
+		return otherLevel || otherVersions || then.Adopted != now.Status.Adopted
 	})
 }
 

@@ -163,7 +163,9 @@ func problems(all []*api.Site) (out []hubapi.Trouble) {
 		if st.Refused(now) != nil || st.Ahead() {
 			return false
 		}
-		return (!st.Verdict(now).Troubled() && ((st.Apps.Failed+st.Apps.Warned == 0 && st.StorageProblem() == "") || st.Message == "")) || revoked(site)
+		appsOrStorage := st.Apps.Failed+st.Apps.Warned != 0 || st.StorageProblem() != ""
+		hasProblem := st.Verdict(now).Troubled() || (appsOrStorage && st.Message != "")
+		return !hasProblem || revoked(site)
 	})
 	rank := func(site *api.Site) int {
 		if t := site.Status.Verdict(now); t != nil && t.State == wire.CannotTrade {
