@@ -1,9 +1,17 @@
 // Package worker reconciles each app with its active release: hooks, pruning, drift repair, trial and rollback.
+//
+// A release of an app is identified by its key, wire.App.Key, which covers the bundle and the values. The wanted
+// release is the one that the site has activated. The good release is the last one that was healthy here. When the
+// wanted release differs from the good one, it is on trial, and if it is not healthy by its deadline the worker applies
+// the good one again. A release that passes is watched for the rest of the deadline, and can still be rolled back. See
+// records.Trial.
+//
+// Apart from that, the judge in package probation suspects recent changes when the shop stops trading. It searches for
+// the cause by taking changes back and putting them back; search.go has the worker's side of that.
 package worker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -21,7 +29,6 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
-	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/fleet/agent/internal/metrics"
 	"github.com/atollhq/atoll/fleet/agent/internal/pace"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
@@ -29,7 +36,6 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/report"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
-	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/retry"
@@ -42,7 +48,8 @@ type Config struct {
 	Identity releases.Identity
 	Volumes  health.Volumes
 	Adopted  bool
-	KeepLogs bool // of failed containers; pointless at a site that refuses remote access
+	// Store the logs of failed containers. That is pointless at a site that refuses remote access.
+	KeepLogs bool
 	Now      func() time.Time
 	Pace     pace.Intervals
 	Log      *slog.Logger
@@ -56,7 +63,7 @@ type Orders interface {
 	WhyStopped() string
 }
 
-// Worker keeps the cluster at what was accepted, app by app.
+// Worker reconciles the cluster with the active releases, one app at a time.
 type Worker struct {
 	cfg    Config
 	log    *slog.Logger
@@ -73,7 +80,7 @@ type Worker struct {
 	Verdict func() wire.Trade
 	// NodeTransition returns when the site has last lost or regained a node. It is nil if Verdict is.
 	NodeTransition func() time.Time
-	// releasesChanged is poked when other releases may be assigned, running or good than before.
+	// releasesChanged is signalled whenever the assigned, running or good releases may have changed.
 	releasesChanged chan struct{}
 
 	mu    sync.Mutex
@@ -82,31 +89,32 @@ type Worker struct {
 	roles roles
 }
 
-// appState is what the worker remembers of an app between two looks at it. The queue lets one look at it at a time; mu guards what watches touch.
+// appState is what the worker remembers of an app between two reconciles. The queue never runs two reconciles of one
+// app at once, so most fields need no lock. mu guards those that watches and other apps' reconciles use.
 type appState struct {
-	done      string    // App.Key of what is applied in full
-	at        time.Time // when
+	done      string    // key of the release that is applied in full
+	at        time.Time // when that apply last changed something
 	verified  time.Time
 	objects   []cluster.Ref
-	sources   map[cluster.Ref]*unstructured.Unstructured // as they were applied, to put right what changes
+	sources   map[cluster.Ref]*unstructured.Unstructured // as applied, for drift repair
 	rules     []wire.HealthRule
-	hidden    []secrets.Value // that are never said
-	note      string          // what was kept although it left the app
-	alone     []string        // objects that say that they are to be left as they are
+	hidden    []secrets.Value // secret values, redacted from every status
+	note      string          // names the objects that left the app and were not deleted
+	alone     []string        // objects that are annotated to be left as they are
 	held      bool
-	fresh     bool       // the site has not had it before
-	said      wire.State // how it did at the last look
+	fresh     bool       // the app is new to the site
+	said      wire.State // the state that the last reconcile reported
 	progress  wire.Progress
 	trial     *records.Trial // nil until it was read
-	tried     string         // App.Key that this server tries
+	tried     string         // key of the release whose trial this server has begun to time
 	triedAt   time.Time
-	wellAt    time.Time     // since when what is tried or watched has been well without a break
-	pulled    time.Duration // that pods have waited for images since another release was applied
-	pullsAt   time.Time     // when they were seen to wait last; zero: they do not
+	wellAt    time.Time     // since when the release on trial or watched has been healthy without a break
+	pulled    time.Duration // time that the applied release's pods have waited for images
+	pullsAt   time.Time     // when pods were last seen waiting for images; zero if none waits
 	postponed bool          // the app's ClusterVersion waits for a window or a hold
 
 	guards   wire.Guards // of the release that is applied
-	remarks  []string    // where that release could not be followed
+	remarks  []string    // where the site had to depart from that release
 	warnings [][]string  // the last result of each of warningChecks
 	blockage apply.Blockage
 	repairs  repairs
@@ -152,7 +160,7 @@ type appState struct {
 
 const (
 	appsAtOnce = 3
-	retryMost  = 60 // times the first pause
+	retryMost  = 60 // the longest pause between retries, as a multiple of the first
 )
 
 // New returns a worker whose writes are fenced by epoch. The caller sets Orders or Guest before Run.
@@ -170,11 +178,13 @@ func (w *Worker) Begun() <-chan struct{} { return w.begun }
 // Cluster may be called only after Begun is closed.
 func (w *Worker) Cluster() *cluster.Cluster { return w.c }
 
-// ReleasesChanged is poked when the site may need other images.
+// ReleasesChanged is signalled when the site may need other images.
 func (w *Worker) ReleasesChanged() chan struct{} { return w.releasesChanged }
 
-// Accepted notes that another release is wanted than before, which may be nil. The hub hears in the same moment that the site has it and that what differs of
-// it is not judged yet, also where only values differ: it would take an app for well that never ran with them.
+// Accepted tells the worker that other releases are active now. before is the previous desired state, and may be nil.
+//
+// The next report tells the hub that the site has the new releases. So each app that differs, if only in its values,
+// becomes pending at once. Otherwise the hub would count the app as healthy before it has run with the new values.
 func (w *Worker) Accepted(before *wire.Desired) {
 	keys := map[string]string{}
 	if before != nil {
@@ -193,7 +203,8 @@ func (w *Worker) Accepted(before *wire.Desired) {
 	pace.Poke(w.releasesChanged)
 }
 
-// say notes how an app does with what was wanted when it was looked at; false when something else is wanted by now, of which that says nothing.
+// say reports the status that a reconcile has found for release a. Another release may have become active meanwhile,
+// about which the status says nothing. Then say drops the status and returns false.
 func (w *Worker) say(a wire.App, st wire.AppStatus) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -204,7 +215,7 @@ func (w *Worker) say(a wire.App, st wire.AppStatus) bool {
 	return true
 }
 
-// Wake looks at all apps: another release was accepted.
+// Wake queues a reconcile of every app.
 func (w *Worker) Wake() { w.wakeExcept(nil) }
 
 func (w *Worker) wakeExcept(skipped sets.Set[string]) {
@@ -219,7 +230,7 @@ func (w *Worker) wakeExcept(skipped sets.Set[string]) {
 	}
 	w.states.Expect(names)
 	w.mu.Lock()
-	all := slices.AppendSeq(names, maps.Keys(w.apps)) // those that are wanted, and those that were
+	all := slices.AppendSeq(names, maps.Keys(w.apps)) // the active apps, and those that are to be removed
 	w.mu.Unlock()
 	for _, name := range slices.DeleteFunc(all, skipped.Has) {
 		w.queue.Forget(name)
@@ -252,7 +263,8 @@ func (w *Worker) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// begin gets ready to work: the API answers, the newest accepted release is here, apps with an inventory are known.
+// begin retries until the API answers, the newest accepted release is loaded and the apps with an inventory are known.
+// It returns false if ctx ends first.
 func (w *Worker) begin(ctx context.Context) bool {
 	backoff := retry.Backoff{First: w.cfg.Pace.Retry, Max: time.Minute}
 	for {
@@ -300,7 +312,7 @@ func (w *Worker) prepare(ctx context.Context) error {
 	return nil
 }
 
-// drifted is called by watches: an object of an app is not as it was.
+// drifted is called by the watches when an object of an app has changed. With content, the object needs repair.
 func (w *Worker) drifted(app string, r cluster.Ref, content bool) {
 	w.mu.Lock()
 	s := w.apps[app]
@@ -313,263 +325,5 @@ func (w *Worker) drifted(app string, r cluster.Ref, content bool) {
 		s.dirty[r.Same()] = true
 		s.mu.Unlock()
 	}
-	w.queue.AddAfter(app, w.cfg.Pace.Report/2) // several changes at once are the rule
-}
-
-// look brings one app to what is wanted, and says how it is.
-func (w *Worker) look(ctx context.Context, name string) {
-	want := w.depot.Current()
-	if want == nil || ctx.Err() != nil {
-		return
-	}
-	i := slices.IndexFunc(want.Apps, func(a wire.App) bool { return a.Name == name })
-	w.mu.Lock()
-	s := w.apps[name]
-	if s == nil && i >= 0 { // made here and nowhere else: an app may be wanted again while it is being removed
-		s = &appState{fresh: true, dirty: map[cluster.Ref]bool{}}
-		w.apps[name] = s
-	}
-	w.mu.Unlock()
-	if s != nil {
-		key := keyIn(want, name)
-		s.dropExpiredTrial()
-		s.teardown.follow(key)
-		w.resetFacts(ctx, want, name, key)
-		defer w.publishFacts(ctx, name, key, s)
-	}
-	if s == nil || w.stopped(want, name, s) {
-		w.states.SetWarning(name, "")
-		return
-	}
-	if i < 0 {
-		w.remove(ctx, name, s)
-		return
-	}
-	status, again, err := w.reconcile(ctx, want, want.Apps[i], s)
-	if errors.Is(err, records.ErrDeposed) || ctx.Err() != nil {
-		return // whoever leads now goes on
-	}
-	if errors.Is(err, records.ErrOvertaken) || s.trialExpired.Load() {
-		s.trial = nil
-		w.queue.AddRateLimited(name)
-		return
-	}
-	w.states.SetWarning(name, w.checkWarnings(ctx, name, s))
-	was, _ := w.states.Of(name)
-	if err != nil {
-		status.State, status.Text = wire.StateFailed, message.Shorten(err)
-		if was.Text != status.Text {
-			w.log.Warn("app not applied", "app", name, "err", err)
-		}
-		s.said = status.State
-		w.say(want.Apps[i], status)
-		w.queue.AddRateLimited(name)
-		if s.trial != nil && s.trial.Trying != "" { // the pauses grow beyond the deadline
-			w.queue.AddAfter(name, max(time.Until(s.trial.Since.Add(health.Deadline(s.progress))), 0)+w.cfg.Pace.Health)
-		}
-		s.trial = nil // a write that failed may have arrived all the same
-		return
-	}
-	w.queue.Forget(name)
-	s.said = status.State
-	if !w.say(want.Apps[i], status) {
-		return // it is in the queue again
-	}
-	if was.State != status.State {
-		w.log.Info("app", "app", name, "state", status.State, "text", status.Text)
-		pace.Poke(w.releasesChanged)
-		if w.serves(name) {
-			w.wakeOthers(want, name)
-		}
-	}
-	if s.teardown.waits != "" {
-		again = min(again, w.cfg.Pace.Health)
-	}
-	w.queue.AddAfter(name, again)
-}
-
-// reconcile does what is to be done for an app and judges it. again is when to look next if nothing happens.
-func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, s *appState) (st wire.AppStatus, again time.Duration, err error) {
-	was, _ := w.states.Of(a.Name)
-	st = wire.AppStatus{Name: a.Name, Wanted: a.Bundle, Bundle: was.Bundle, Objects: len(s.objects), State: wire.StatePending}
-	key := a.Key()
-	if err := w.loadTrial(ctx, a, s); err != nil {
-		return st, 0, err
-	}
-	w.noteDisturbance(s)
-	run, back := s.trial.Effective(a, key)
-	waits, err := w.bring(ctx, want, a, run, back, s, st)
-	w.noteOutage(key, s) // after bring, which may have begun the trial
-	if waits != "" && err == nil {
-		return w.whileWaiting(ctx, want, a, waits, s, st)
-	}
-	if errors.Is(err, records.ErrDeposed) || errors.Is(err, records.ErrOvertaken) { // says nothing about the release
-		return st, 0, err
-	}
-	if hook, ok := errors.AsType[*hookError](err); ok {
-		return w.stoppedByHook(ctx, a, err, hook, s, st)
-	}
-	blocked := s.blockage.Tolerates(err, run.Key(), health.Deadline(s.progress), time.Now())
-	switch {
-	case err != nil && !back && s.trial.Trying == key && !s.progress.Hold && s.spent(health.Deadline(s.progress)) > health.Deadline(s.progress) && ctx.Err() == nil:
-		return st, 0, w.goBack(ctx, a, key, message.Shorten(err), s, &st)
-	case blocked:
-		st.State, st.Text = wire.StateProgressing, message.Shorten(err)
-		if back {
-			st.Text = statustext.App{Rollback: statustext.RollingBack, Reason: s.trial.Reason, Now: st.Text}.Format()
-		}
-		return st, w.cfg.Pace.Health, nil
-	case err != nil:
-		return st, 0, err
-	}
-	st.Bundle, st.Objects = run.Bundle, len(s.objects)
-	if err := w.settle(ctx, a.Name, key, s); err != nil {
-		return st, 0, err
-	}
-	v, err := w.finishHooks(ctx, w.judge(ctx, key, s), s)
-	if err != nil {
-		return st, 0, err
-	}
-	st.State, st.Text = v.State, v.Text
-	if err := w.notePostponed(ctx, key, s, &st); err != nil {
-		return st, 0, err
-	}
-	switch {
-	case back:
-		st.State, st.Text = rolledBack(v, s.trial.Reason)
-		st.Text = withKept(st.Text, s.note)
-	case s.held && v.State == wire.StateHealthy:
-		st.State, st.Text = wire.StateHeld, s.note
-	case v.State == wire.StateHealthy:
-		st.Text = s.remark()
-	}
-	st.Text = message.Join(st.Text, s.repairs.report())
-	if !back && v.State == wire.StateDegraded && s.said != wire.StateDegraded { // also where no rollback follows
-		w.keepLog(ctx, a, s)
-	}
-	switch {
-	case back:
-	case v.State == wire.StateHealthy:
-		err = w.passed(ctx, a, key, s)
-	case v.State == wire.StateDegraded && (s.trial.Trying == key || s.trial.Watched(key)) && !s.progress.Hold:
-		return st, 0, w.goBack(ctx, a, key, v.Text, s, &st)
-	}
-	again = w.cfg.Pace.Probe
-	if v.State != wire.StateHealthy {
-		w.replaceStuckPods(ctx, a.Name, s)
-		again = w.cfg.Pace.Health
-	}
-	switch {
-	case err != nil:
-	case s.tentative(): // no activation announces that the rollback has become final
-		again, err = w.cfg.Pace.Health, w.noteStandIn(ctx, a.Name, v, s)
-	case v.State == wire.StateHealthy:
-		again, err = w.judgeMetrics(ctx, run, back, s, &st)
-	}
-	return st, again, err
-}
-
-// judge says how the app is that runs. key is of what is wanted.
-func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verdict {
-	most := health.Deadline(s.progress)
-	c := s.c.Cached()
-	f := health.Check(ctx, c, s.objects, s.rules, most)
-	scaled := health.ScaledToZero(ctx, c, s.objects, s.sources)
-	s.scaledDown.Store(len(scaled) > 0)
-	f.Objects = append(scaled, f.Objects...) // first: it is why the others fail
-	if s.trial.Trying == key || s.trial.Watched(key) {
-		readers, rolled := w.readersHealth(ctx, s)
-		f.Objects, f.Starting = append(f.Objects, readers...), append(f.Starting, rolled...)
-	}
-	w.noteStartup(ctx, c.Site(), f.Starting, f.Refused, s)
-	s.waitForImages(f.Pulls, time.Now())
-	if s.postponed = health.UpgradePostponed(ctx, s.c, s.objects); s.postponed { // the app has its whole deadline when the upgrade continues
-		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
-	}
-	late := s.late(key)
-	if s.trial.Watched(key) && w.NodeTransition != nil && failsOver(s.trial.Since, w.NodeTransition(), time.Now(), most) {
-		late = func(time.Duration) bool { return false }
-	}
-	v := s.excuse(f.Verdict(most, late))
-	if trying := s.trial.Trying == key; trying || s.trial.Watched(key) {
-		v = s.steady(v, time.Now(), trying, w.cfg.Pace.Steady)
-	}
-	return v
-}
-
-// goBack makes the last good release what runs from the next look on, which is at once.
-func (w *Worker) goBack(ctx context.Context, a wire.App, key, reason string, s *appState, st *wire.AppStatus) error {
-	w.keepLog(ctx, a, s)
-	if err := w.failed(ctx, a, key, reason, s.trial); err != nil {
-		return err
-	}
-	st.State = wire.StateProgressing
-	st.Text = statustext.App{Rollback: statustext.RollingBack, Reason: s.trial.Reason}.Format()
-	return nil
-}
-
-// rolledBack is the state of an app that went back.
-func rolledBack(v health.Verdict, reason string) (wire.State, string) {
-	switch v.State {
-	case wire.StateHealthy:
-		return wire.StateRolledBack, statustext.App{Rollback: statustext.RolledBack, Reason: reason}.Format()
-	case wire.StateDegraded:
-		return wire.StateDegraded, statustext.App{Rollback: statustext.RolledBack, Reason: reason, Now: v.Text}.Format()
-	}
-	return wire.StateProgressing, statustext.App{Rollback: statustext.RollingBack, Reason: reason}.Format()
-}
-
-// bring applies what is to run, in full or what has changed of it. waits names an app that has to be healthy first.
-func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App, back bool, s *appState, st wire.AppStatus) (waits string, err error) {
-	key := run.Key()
-	moved := s.done == key && w.pruningMoved(ctx, a.Name, s)
-	if s.stale.Swap(false) || moved || w.guardOutdated(ctx, s) {
-		s.verified = time.Time{}
-	}
-	if s.done == key && time.Since(s.verified) <= w.cfg.Pace.Verify {
-		return "", w.putRight(ctx, a.Name, s)
-	}
-	b, err := w.depot.Bundle(run.Bundle)
-	if err != nil {
-		return "", err
-	}
-	if b.App != a.Name {
-		return "", fmt.Errorf("the bundle is that of the app %s", b.App)
-	}
-	restored := s.trial.StartsRestored(key)
-	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && ((!back && s.undoes == nil && !s.putBack()) || restored) {
-		inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name)
-		if err != nil {
-			return "", err
-		}
-		if inv.Want != key { // what another server has applied runs already, and is kept as it is from now on
-			return on, nil
-		}
-	}
-	s.progress = b.Progress
-	if !back {
-		// Without its secrets nothing of it is tried: they may come later, and it must not be taken for bad then.
-		if _, err := releases.SecretsOf(w.cfg.Identity, run, b); err != nil {
-			return "", err
-		}
-		if err := w.try(ctx, a.Name, key, s); err != nil {
-			return "", err
-		}
-		if s.tried != key {
-			s.tried, s.triedAt, s.wellAt = key, time.Now(), time.Time{}
-		}
-	}
-	if s.fresh { // a new leader says nothing of what the one before has applied until it was judged
-		s.fresh = false
-		w.states.Set(st)
-	}
-	why := records.ToRelease
-	switch {
-	case restored: // this cluster has never had the app, so it is installed
-	case back && s.trial.Bad == a.Key(), s.undoes != nil && s.undoes.Key != "":
-		why = records.ToRollBack
-	case back:
-		why = records.ToMaintain
-	}
-	return "", w.applyAll(ctx, run, b, key, why, s)
+	w.queue.AddAfter(app, w.cfg.Pace.Report/2) // changes usually come in bursts
 }

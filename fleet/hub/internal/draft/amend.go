@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -13,17 +13,18 @@ import (
 
 // Amendment gives an unfinished rollout the strategy that a later commit has for its apps.
 type Amendment struct {
-	Rollout *history.Rollout
+	Rollout *assignment.Rollout
 	// Spec has only the fields of the strategy.
 	Spec api.RolloutSpec
 	// Members is set if the waves differ. The rollout then begins again, without its approvals.
-	Members *history.Membership
+	Members *assignment.Membership
 }
 
-// findAmendments must run after findChanged. An app whose strategy now differs from that of the other apps in its
-// rollout counts as changed, because it needs a rollout of its own.
+// findAmendments finds the unfinished rollouts whose strategy the release edits, and must run after findChanged. The
+// edit may give an app another strategy than the other apps of its rollout. That app then needs a rollout of its own,
+// so it counts as changed.
 func (b *builder) findAmendments() (all []Amendment, err error) {
-	for _, r := range b.History.Active {
+	for _, r := range b.Ledger.Active {
 		var staying []*repo.App
 		var edited []string
 		for _, app := range b.Fleet.Apps {
@@ -55,8 +56,9 @@ func (b *builder) findAmendments() (all []Amendment, err error) {
 	return all, nil
 }
 
-// redraw puts a rollout's sites into other waves. Those that have the change come first, so that no more are exposed.
-func (b *builder) redraw(r *history.Rollout, strategy repo.Strategy) (*history.Membership, error) {
+// redraw puts a rollout's sites into other waves. Some sites have the change already. They come first, so that the new
+// first waves expose no further site.
+func (b *builder) redraw(r *assignment.Rollout, strategy repo.Strategy) (*assignment.Membership, error) {
 	err := b.loadMembers(r)
 	if err != nil {
 		return nil, err
@@ -65,7 +67,7 @@ func (b *builder) redraw(r *history.Rollout, strategy repo.Strategy) (*history.M
 	err = b.State.EachSite(func(s *sites.Seat) {
 		if _, member := r.Wave[s.Site]; member {
 			site := b.candidate(s)
-			site.Has = r.AssignedIn(history.AssignmentOf(s))
+			site.Has = r.AssignedIn(assignment.AssignmentOf(s))
 			d.candidates = append(d.candidates, site)
 		}
 	})
@@ -78,7 +80,8 @@ func (b *builder) redraw(r *history.Rollout, strategy repo.Strategy) (*history.M
 
 func (b *builder) candidate(s *sites.Seat) rollout.Candidate {
 	if declared := b.Fleet.Site(s.Site); declared != nil {
-		s.Labels = declared.Labels // while a push is being checked, the row still has the old labels
+		// While a push is being checked, the site's row still has the old labels.
+		s.Labels = declared.Labels
 	}
 	return rollout.Candidate{Name: s.Site, Labels: s.Labels, Cohorts: b.Cohorts.Of(s.Site, s.Labels), Away: s.Phase != api.PhaseConnected}
 }

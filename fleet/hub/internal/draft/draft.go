@@ -12,7 +12,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/schedule"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/render"
@@ -26,9 +26,9 @@ type State interface {
 	// EachSite calls do for every site, in name order. do may modify the site.
 	EachSite(do func(*sites.Seat)) error
 	// LoadMembers calls r.SetMembers.
-	LoadMembers(r *history.Rollout) error
+	LoadMembers(r *assignment.Rollout) error
 	// Bundles returns the content of a release, or nil if there is no such release.
-	Bundles(release string) (history.Bundles, error)
+	Bundles(release string) (assignment.Bundles, error)
 	// Fleet returns the repository at a release. Errors: sites.ErrNotFound.
 	Fleet(release string) (*repo.Fleet, error)
 	// Definitions returns those that were stored for a release, or nil.
@@ -45,19 +45,19 @@ type Input struct {
 	Fleet    *repo.Fleet
 	Rendered *render.Result
 	Cohorts  cohort.Set
-	History  *history.History // of the earlier releases
+	Ledger   *assignment.Ledger // of the earlier releases
 	State    State
 	Windows  *schedule.Set // as they are with this release
 	Now      time.Time
-	// Pusher is the team whose commit has changed, or "" for the platform. What the platform's commit does to a team's
-	// apps, such as taking them from a site, is not for the team to hold or undo.
+	// Pusher is the team whose commit has changed, or "" for the platform. A commit of the platform can change a team's
+	// apps too, as by taking them from a site. The team may not hold or undo such a rollout.
 	Pusher string
 	// Regions is set at a parent, whose own sites do not show all that a commit changes.
 	Regions bool
 	// Mirror returns, at a parent, what it knows of a region's site, or nil if no region has the site.
 	Mirror func(site string) *repo.Site
-	// Parent names, at a region, the parent's rollout of each app. A region skips releases, and must not join changes
-	// that the parent steers separately.
+	// Parent names, at a region, the parent's rollout of each app. A region skips releases, and so may get several
+	// changes in one. The parent steers those separately, so they must not be joined in one rollout.
 	Parent map[string]string
 }
 
@@ -69,10 +69,10 @@ type Plan struct {
 	Definitions *Definitions
 	// Site is set if the release only edits this one site, which gets the edit at once.
 	Site string
-	// Ahead and MaybeAhead count the connected and the offline sites that are history.Ahead.
+	// Ahead and MaybeAhead count the connected and the offline sites that are assignment.Ahead.
 	Ahead, MaybeAhead int
-	// Warnings name earlier releases that could not be read. They are not errors, because the commit that repairs the
-	// cause must get in.
+	// Warnings name earlier releases that could not be read. As errors they would also refuse the commit that repairs
+	// the cause.
 	Warnings []error
 
 	timings     []*timing
@@ -88,11 +88,11 @@ type Draft struct {
 	kin
 
 	main          bool
-	teamSteers    bool         // unless Repeats decides that
-	sharesContent bool         // with Behind
-	stop          history.Stop // of Repeats
-	change        *history.Change
-	assessed      []string // of the edit of one site
+	teamSteers    bool            // the team may steer the rollout; ignored if Repeats is set
+	sharesContent bool            // it brings some sites the same content as Behind
+	stop          assignment.Stop // how Repeats has stopped the content
+	change        *assignment.Change
+	assessed      []string // the apps that the edit of one site changes
 	members       []string
 	wave          map[string]int
 	knownFailures map[string][]string
@@ -102,7 +102,7 @@ type Draft struct {
 // builder is one call of Build.
 type builder struct {
 	Input
-	bundles       history.Bundles // of the new release
+	bundles       assignment.Bundles // of the new release
 	before, after *Definitions
 	previous      *repo.Fleet               // see previousFleet
 	renderings    map[string]*render.Result // see repeatsValues
@@ -118,13 +118,13 @@ type builder struct {
 	diffs     []siteDiff
 	changedAt map[string][]string // the sites that get something new
 	kept      map[string]bool     // some site has the app as the release brings it
-	reverts   map[string]bool     // the sites that the owner has yet to reach would get nothing new
+	reverts   map[string]bool     // the sites that the current rollout has yet to reach would get nothing new
 }
 
 // Build drafts the rollouts of a release.
 func Build(in Input) (*Plan, error) {
 	b := &builder{
-		Input: in, bundles: history.Bundles{}, after: define(in.Fleet, in.Rendered, in.Cohorts), renderings: map[string]*render.Result{},
+		Input: in, bundles: assignment.Bundles{}, after: define(in.Fleet, in.Rendered, in.Cohorts), renderings: map[string]*render.Result{},
 		changed: map[string]bool{}, edited: map[string][]string{},
 	}
 	for _, v := range in.Rendered.Variants {
@@ -157,7 +157,7 @@ func Build(in Input) (*Plan, error) {
 	return plan, nil
 }
 
-func (b *builder) loadMembers(r *history.Rollout) error {
+func (b *builder) loadMembers(r *assignment.Rollout) error {
 	if r.Wave != nil {
 		return nil
 	}

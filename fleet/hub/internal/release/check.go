@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/draft"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
 	"github.com/atollhq/atoll/fleet/internal/cohort"
 	"github.com/atollhq/atoll/fleet/internal/skew"
@@ -205,8 +205,12 @@ func (p *Publisher) takeChecked(sourceName, commit string) checkedCommit {
 func (p *Publisher) capabilityChanged(rendered []render.Site) bool {
 	return slices.ContainsFunc(rendered, func(then render.Site) bool {
 		now, known := p.cfg.Sites.Remembered(then.Name)
-		return known && ((then.Capability != nil && *then.Capability != now.Status.AssumedCapability()) || then.Adopted != now.Status.Adopted ||
-			skew.NewSite(then.Atoll, then.Kubernetes, then.OtherKubernetes) != skew.SiteOf(&now.Status))
+		if !known {
+			return false
+		}
+		otherLevel := then.Capability != nil && *then.Capability != now.Status.AssumedCapability()
+		otherVersions := skew.NewSite(then.Atoll, then.Kubernetes, then.OtherKubernetes) != skew.SiteOf(&now.Status)
+		return otherLevel || otherVersions || then.Adopted != now.Status.Adopted
 	})
 }
 
@@ -216,7 +220,7 @@ func (p *Publisher) running(ctx context.Context) (func(site, app string) render.
 	bySite := map[string]*sites.Seat{}
 	var last *sites.Seat
 	err := p.cfg.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
-		if !history.Eligible(s) {
+		if !assignment.Eligible(s) {
 			return // a push does not reach the site
 		}
 		// Nearly all reports only confirm the assignment, and a large fleet has too many to keep.

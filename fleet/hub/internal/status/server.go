@@ -13,8 +13,8 @@ import (
 	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/history"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/siteimages"
@@ -163,7 +163,9 @@ func problems(all []*api.Site) (out []hubapi.Trouble) {
 		if st.Refused(now) != nil || st.Ahead() {
 			return false
 		}
-		return (!st.Verdict(now).Troubled() && ((st.Apps.Failed+st.Apps.Warned == 0 && st.StorageProblem() == "") || st.Message == "")) || revoked(site)
+		appsOrStorage := st.Apps.Failed+st.Apps.Warned != 0 || st.StorageProblem() != ""
+		hasProblem := st.Verdict(now).Troubled() || (appsOrStorage && st.Message != "")
+		return !hasProblem || revoked(site)
 	})
 	rank := func(site *api.Site) int {
 		if t := site.Status.Verdict(now); t != nil && t.State == wire.CannotTrade {
@@ -187,7 +189,7 @@ func targeted(all []*api.Site, newest string) (n int) {
 		return 0
 	}
 	for _, site := range all {
-		if site.Status.Desired == newest || history.Eligible(&sites.Seat{Pin: site.Spec.Pin, Suspend: site.Spec.Suspend || site.Status.Recovery.AppsStopped(), Phase: site.Status.Phase}) {
+		if site.Status.Desired == newest || assignment.Eligible(&sites.Seat{Pin: site.Spec.Pin, Suspend: site.Spec.Suspend || site.Status.Recovery.AppsStopped(), Phase: site.Status.Phase}) {
 			n++
 		}
 	}
