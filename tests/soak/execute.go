@@ -100,11 +100,17 @@ func (e executor) start(ctx context.Context, u unit, env []string, log *os.File)
 	cmd := command(ctx, log, program, args...)
 	cmd.Dir, cmd.Env = u.dir, slices.Concat(u.env, os.Environ(), env)
 	began := time.Now()
+	err := runGroup(cmd)
+	return time.Since(began), errors.Join(err, context.Cause(ctx))
+}
+
+// runGroup runs a command and then ends its process group: a test that panics or times out leaves its children running.
+func runGroup(cmd *exec.Cmd) error {
 	err := cmd.Run()
 	if cmd.Process != nil {
-		_ = cmd.Cancel() // a test that panics or times out leaves its children running
+		_ = cmd.Cancel()
 	}
-	return time.Since(began), errors.Join(err, context.Cause(ctx))
+	return err
 }
 
 // hangLimit leaves room for a slow machine and a cold cache, and for any size that the caller has chosen.

@@ -1,5 +1,5 @@
-// Command soak runs the long tests in slices, and keeps the latest result of each in status.tsv. It also lists the
-// tests of a tier for scripts/test. Call it through scripts/soak, which has the usage.
+// Command soak runs the long tests in slices, and keeps the latest result of each in status.tsv. Call it through
+// scripts/soak, which has the usage. It also runs and retries the tests of a tier for scripts/test: see forTiers.
 package main
 
 import (
@@ -25,13 +25,19 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := dispatch(ctx, os.Args[1:])
 	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "Error:", err)
-		os.Exit(1)
+	if err == nil {
+		return
 	}
+	if !errors.Is(err, errStillFailed) {
+		fmt.Fprintln(os.Stderr, "Error:", err)
+	}
+	os.Exit(1)
 }
 
 func dispatch(ctx context.Context, words []string) error {
+	if len(words) > 0 && words[0] == "tiers" {
+		return forTiers(ctx, words[1:])
+	}
 	var verb string
 	if len(words) > 0 && (words[0] == "status" || words[0] == "list") {
 		verb, words = words[0], words[1:]
@@ -56,6 +62,34 @@ func dispatch(ctx context.Context, words []string) error {
 	defer os.RemoveAll(binaries)
 	s.execute = executor{out: s.out, binaries: binaries}.execute
 	return s.run(ctx)
+}
+
+// forTiers has the commands of scripts/test. DIR is an absolute path for the binaries of one run.
+//
+//	soak tiers link DIR TIER...
+//	soak tiers lane DIR TIER...
+//	soak tiers retry DIR FAILED EVENTS SUMMARY...
+func forTiers(ctx context.Context, words []string) error {
+	usage := errors.New("soak tiers is a part of scripts/test\nTry:   scripts/test smoke")
+	if len(words) < 3 {
+		return usage
+	}
+	verb, args := words[0], words[2:]
+	l := lanes{executor: executor{out: os.Stdout, binaries: words[1]}, log: os.Stderr}
+	if verb == "retry" && len(args) >= 3 {
+		return l.retry(ctx, args[0], args[1], args[2:])
+	}
+	if verb != "link" && verb != "lane" {
+		return usage
+	}
+	tests, err := longestFirst(args)
+	if err != nil {
+		return err
+	}
+	if verb == "link" {
+		return l.linkAll(ctx, tests)
+	}
+	return l.run(ctx, tests)
 }
 
 func newSoak(words []string) (s *soak, err error) {
@@ -83,16 +117,22 @@ func newSoak(words []string) (s *soak, err error) {
 	return s, err
 }
 
-// list prints declared tests, the longest first: in that order, lanes that take the next test end at about one time.
-func list(out io.Writer, words []string) error {
+// longestFirst returns the named system tests. In this order, lanes that take the next test end at about one time.
+func longestFirst(words []string) ([]unit, error) {
 	tests, err := declaredTests(os.DirFS("."))
+	if err != nil {
+		return nil, err
+	}
+	tests, err = named(tests, words)
+	slices.SortStableFunc(tests, func(a, b unit) int { return cmp.Compare(b.takes, a.takes) })
+	return tests, err
+}
+
+func list(out io.Writer, words []string) error {
+	tests, err := longestFirst(words)
 	if err != nil {
 		return err
 	}
-	if tests, err = named(tests, words); err != nil {
-		return err
-	}
-	slices.SortStableFunc(tests, func(a, b unit) int { return cmp.Compare(b.takes, a.takes) })
 	for _, u := range tests {
 		fmt.Fprintln(out, strings.Join(append([]string{u.dir, u.test, u.tier, u.takes.String()}, u.needs...), " "))
 	}

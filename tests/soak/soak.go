@@ -116,7 +116,11 @@ func (s *soak) record(name string, r row) error {
 }
 
 func (s *soak) lock(name string, flags int) (*os.File, error) {
-	f, err := create(filepath.Join(s.root, "out/soak/locks", fileName(name)))
+	return lockFile(filepath.Join(s.root, "out/soak/locks", fileName(name)), flags)
+}
+
+func lockFile(file string, flags int) (*os.File, error) {
+	f, err := create(file)
 	if err != nil {
 		return nil, err
 	}
