@@ -245,6 +245,10 @@ func (n *Node) prepareMachine(ctx context.Context) error {
 		return err
 	}
 	machine.LoadModules(ctx, n.log)
+	err := machine.ShortenSYNTimeout(machine.SYNTimeoutFile)
+	if err != nil {
+		n.log.Warn("a few connections to a Service may fail for two minutes after a failover", "err", err)
+	}
 	return n.checkHost(ctx)
 }
 
