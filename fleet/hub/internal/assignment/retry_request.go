@@ -46,7 +46,7 @@ func (r *Rollout) CheckRetry(s *sites.Seat, named bool) error {
 }
 
 // rolledBackAt reports whether a site has taken one of the rollout's apps back. That includes an app whose earlier
-// release is not healthy either, and one that a search has taken back for now.
+// release is not healthy either, and one that the site has rolled back while it looks for the cause of an outage.
 func (r *Rollout) rolledBackAt(s *sites.Seat) bool {
 	return slices.ContainsFunc(s.States, func(st sites.AppState) bool {
 		runsEarlier := st.Bundle != "" && st.Bundle != st.Wanted

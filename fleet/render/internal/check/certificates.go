@@ -16,7 +16,7 @@ import (
 
 func certificatePath() []string { return []string{"metadata", "annotations", appcert.Annotation} }
 
-// certificateProblems checks the annotation by itself.
+// certificateProblems checks the annotation of one object, without regard to other objects.
 func (c *Commit) certificateProblems(o *Object, filled wire.Manifest, g Guesses) []schema.Problem {
 	problem := schema.Problem{Path: certificatePath()}
 	name, annotated := dryrun.At(filled, problem.Path).(string)

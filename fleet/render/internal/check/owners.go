@@ -24,7 +24,7 @@ type ownersCheck struct {
 
 func (c *ownersCheck) pushes(app *repo.App) bool { return app.Team == c.pusher }
 
-// concerns reports whether the pusher is told about a team. The platform is told about all.
+// concerns reports whether the pusher gets the warnings about a team. The platform gets those about all teams.
 func (c *ownersCheck) concerns(t *repo.Team) bool {
 	return t != nil && (c.pusher == nil || c.pusher == t)
 }
