@@ -60,14 +60,14 @@ type views map[string]map[string]Record
 
 // comparison holds one server's figures beside the worst of its peers', for one window.
 type comparison struct {
-	troubled, late, slowed, missed, away        time.Duration
+	troubled, late, missed, away                time.Duration
 	peersHindered, peersUnprompt, peersUnusable time.Duration
 }
 
 // compare blames a server for late answers only as far as all observers agree, because an observer with a bad link
 // finds every server late. What a server says against itself needs only one witness.
 func (v views) compare(subject string, servers []Server, window func(Record) Tally) comparison {
-	c := comparison{late: longWindow, slowed: longWindow, missed: longWindow, away: longWindow}
+	c := comparison{late: longWindow, missed: longWindow, away: longWindow}
 	for _, observer := range servers {
 		records, fresh := v[observer.Name]
 		if observer.Name == subject || !fresh {
@@ -76,7 +76,6 @@ func (v views) compare(subject string, servers []Server, window func(Record) Tal
 		own := window(records[subject])
 		c.troubled = max(c.troubled, own.Troubled)
 		c.late = min(c.late, own.Late)
-		c.slowed = min(c.slowed, own.Late+own.Strained)
 		c.missed = min(c.missed, own.missed())
 		c.away = min(c.away, own.missed()+own.Excused)
 		for _, peer := range servers {
@@ -95,9 +94,8 @@ func (v views) compare(subject string, servers []Server, window func(Record) Tal
 }
 
 func (c comparison) String() string {
-	return fmt.Sprintf("work failed %.0f s (peers %.0f s), answers missed %.0f s (peers %.0f s), slowed %.0f s (peers %.0f s)",
-		c.troubled.Seconds(), c.peersHindered.Seconds(), c.missed.Seconds(), c.peersUnusable.Seconds(),
-		c.slowed.Seconds(), c.peersUnprompt.Seconds())
+	return fmt.Sprintf("work failed %.0f s (peers %.0f s), answers missed %.0f s (peers %.0f s)",
+		c.troubled.Seconds(), c.peersHindered.Seconds(), c.missed.Seconds(), c.peersUnusable.Seconds())
 }
 
 func (c comparison) worseAtWork(limit time.Duration) bool {
@@ -107,12 +105,6 @@ func (c comparison) worseAtWork(limit time.Duration) bool {
 func (c comparison) worseAtAnswering(missed, limit time.Duration) bool {
 	// Peers that are merely strained already answer several times as fast, so they need a smaller lead.
 	return missed >= limit && missed >= lateFactor*c.peersUnusable && 2*missed >= 3*c.peersUnprompt
-}
-
-// starved counts strained answers too, up to as many as were late. atoll outranks the pods, so it still answers half of
-// the time on a CPU on which they get nothing done.
-func (c comparison) starved(limit time.Duration) bool {
-	return min(c.slowed, 2*c.late) >= limit && c.slowed >= lateFactor*c.peersUnprompt
 }
 
 func (c comparison) level() bool {
@@ -151,8 +143,7 @@ func (v views) judge(subject string, servers []Server) (s Standing) {
 	}
 	missing := recent.worseAtAnswering(recent.missed, recentLimit)
 	repeatedly := long.late >= recentLimit // one absence adds only half of that
-	settled := long.away == long.late      // a server that has just restarted is busy by nature
-	s.Impaired = (missing && repeatedly) || (settled && recent.starved(recentLimit)) ||
+	s.Impaired = (missing && repeatedly) ||
 		recent.worseAtWork(recentLimit) || long.worseAtWork(longLimit) || long.worseAtAnswering(long.late, longLimit)
 	s.Unfit = s.Impaired || missing
 	s.Sound = s.Sound && !s.Unfit

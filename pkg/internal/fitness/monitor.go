@@ -36,8 +36,10 @@ type Config struct {
 	// Stop carries out an order on this server, and reports whether none of its pods runs any more.
 	Stop func(Order) bool
 
-	// Disks come first in a report. Services count only between Started and Stopping.
+	// Disks come before Services in a report. Services count only between Started and Stopping.
 	Disks, Services []*Check
+	// Compute does a fixed amount of work on the CPU. Without it the CPU is not checked.
+	Compute func(context.Context)
 	// Suspicion is Report.Suspicion, and must not block.
 	Suspicion func() Trouble
 }
@@ -45,20 +47,27 @@ type Config struct {
 // Monitor proves this server's fitness to its peers, and watches theirs. It neither logs nor waits for a disk, so that
 // it still answers when the disk hangs.
 type Monitor struct {
-	cfg    Config
-	orders chan Order
+	cfg      Config
+	orders   chan Order
+	hardware []*Check // the CPU first, because a starved CPU delays the check of a disk too
 
 	mu                sync.Mutex
 	servers           []Server
 	quorum            bool
 	peers             map[string]*peer
 	started, stopping bool
+	startedAt         time.Time
 	stopped           string
 }
 
 // NewMonitor returns the component.
 func NewMonitor(cfg Config) *Monitor {
-	return &Monitor{cfg: cfg, orders: make(chan Order, 1), peers: map[string]*peer{}}
+	m := &Monitor{cfg: cfg, orders: make(chan Order, 1), peers: map[string]*peer{}}
+	if cfg.Compute != nil {
+		m.hardware = append(m.hardware, m.cpuCheck())
+	}
+	m.hardware = append(m.hardware, cfg.Disks...)
+	return m
 }
 
 // Name implements run.Component.
@@ -70,7 +79,7 @@ func (m *Monitor) Run(ctx context.Context, ready func()) error {
 	defer wg.Wait()
 	ready()
 	m.refresh()
-	for _, check := range m.cfg.Disks {
+	for _, check := range m.hardware {
 		wg.Go(func() { check.repeat(ctx, m.active) })
 	}
 	for _, check := range m.cfg.Services {
@@ -164,7 +173,7 @@ func (m *Monitor) watch(ctx context.Context, name string, p *peer) {
 
 // note records the result of a question, and returns the time from that question to the next.
 func (m *Monitor) note(p *peer, answer Answer, err error) time.Duration {
-	_, ownDelay := worst(m.cfg.Disks)
+	_, ownDelay := worst(m.hardware)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -207,7 +216,7 @@ func (m *Monitor) watchReplicator(ctx context.Context, name string, p *peer) {
 }
 
 func (m *Monitor) noteReplicator(p *peer, began time.Time, s Statement, err error) {
-	_, ownDelay := worst(m.cfg.Disks)
+	_, ownDelay := worst(m.hardware)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()

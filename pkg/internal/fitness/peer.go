@@ -10,8 +10,8 @@ const (
 	// tell a lossy link from a busy CPU, which may delay an answer by as much and harm nobody.
 	promptAnswer = 125 * time.Millisecond
 	slowAnswer   = 500 * time.Millisecond
-	// slowerDisk is how many times as long as the observer's own disk a server's work must wait to count against it.
-	slowerDisk = 4
+	// slowerWork is how many times as long as the observer's own hardware a server's work must wait to count against it.
+	slowerWork = 4
 	// delayLasts is how long a reported delay counts without being reported again. A failure counts until it is denied.
 	delayLasts = 3 * time.Second
 	// failingFor is how long one missed proof makes a server count as failing.
@@ -60,7 +60,7 @@ func (p *peer) noteSilence() {
 	p.asking, p.unanswered = time.Time{}, true
 }
 
-// noteAnswer closes the open question. ownDelay is how long the observer's own disk takes.
+// noteAnswer closes the open question. ownDelay is how long the observer's own disk or CPU takes.
 func (p *peer) noteAnswer(now time.Time, a Answer, ownDelay time.Duration) {
 	if a.Stopping && p.excusedUntil.IsZero() {
 		p.excusedUntil = now.Add(RestartPatience)
@@ -101,7 +101,7 @@ func (p *peer) noteStatement(now time.Time, s Statement, ownDelay time.Duration)
 	case !t.Exists():
 		p.work.set(now, fine)
 		return
-	case t.Delay > 0 && t.Delay < slowerDisk*ownDelay:
+	case t.Delay > 0 && t.Delay < slowerWork*ownDelay:
 		p.work.set(now, hindered)
 	default:
 		p.work.set(now, troubled)
@@ -145,9 +145,8 @@ func (p *peer) record(now time.Time) Record {
 // cause names what most likely lies behind a failing server's record.
 func (p *peer) cause(now time.Time, recent Tally) Trouble {
 	answering := now.Sub(p.reportedAt) < absenceCap
-	starved := answering && p.trouble.Delay > 0 && recent.Late > recent.Hindered // which delays the disk's check too
 	switch {
-	case recent.Hindered > 0 && !p.trouble.Symptom && !starved:
+	case recent.Hindered > 0 && !p.trouble.Symptom:
 		return p.trouble
 	case p.report.Suspicion.Exists():
 		return p.report.Suspicion

@@ -14,7 +14,7 @@ const lastCheckWithin = 200 * time.Millisecond
 func (m *Monitor) Started() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.started = true
+	m.started, m.startedAt = true, time.Now()
 }
 
 // Stopping announces a restart. It checks the disks once more, because a failed disk stops atoll, and the peers would
@@ -33,12 +33,13 @@ func (m *Monitor) Stopping(ctx context.Context) {
 	}
 }
 
-// worst returns the first trouble of the checks, and the longest time that one takes.
+// worst returns the first failure of the checks, or else the first delay, and the longest time that a check takes.
 func worst(checks []*Check) (first Trouble, longest time.Duration) {
 	for _, check := range checks {
 		trouble, took := check.Result()
 		longest = max(longest, took)
-		if !first.Exists() {
+		failed := trouble.Exists() && trouble.Delay == 0 && !trouble.Symptom
+		if !first.Exists() || (failed && first.Delay > 0) {
 			first = trouble
 		}
 	}
@@ -47,7 +48,7 @@ func worst(checks []*Check) (first Trouble, longest time.Duration) {
 
 // Trouble returns what this server's own checks have found.
 func (m *Monitor) Trouble() Trouble {
-	trouble, _ := worst(m.cfg.Disks)
+	trouble, _ := worst(m.hardware)
 	if !trouble.Exists() && m.serving() {
 		trouble, _ = worst(m.cfg.Services)
 	}

@@ -46,8 +46,8 @@ func sicknesses() []sickness {
 		{"hung machine", "", 25 * s, lasting(faults{atollFrozen: true, replicatorFrozen: true})},
 		{"dead machine", "", 22 * s, lasting(faults{off: true})},
 		{"lossy link", "loses packets", 40 * s, lasting(faults{loss: 0.3})},
-		{"starved CPU", "too slowly", 18 * s, lasting(faults{cpu: time.Second})},
-		{"throttled CPU that leaves half of the answers in time", "too slowly", 22 * s, lasting(faults{cpu: 450 * time.Millisecond})},
+		{"starved CPU", "CPU is starved", 18 * s, lasting(faults{cpu: time.Second})},
+		{"throttled CPU that leaves half of the answers in time", "CPU is starved", 22 * s, lasting(faults{cpu: 450 * time.Millisecond})},
 		{"read-only disk that ends atoll", "disk fails", 18 * s, func(ctx context.Context, m *model, x *machine) {
 			m.set(x, faults{diskFails: true})
 			m.shutDown(x)

@@ -28,7 +28,7 @@ import (
 
 // faults is what is wrong with one machine of the model.
 type faults struct {
-	flush, cpu       time.Duration // what a flush and an answer take, on average
+	flush, cpu       time.Duration // what a flush takes, and how long work waits for the CPU, on average
 	diskFails        bool
 	loss             float64 // at its port, in each direction
 	atollFrozen      bool
@@ -225,7 +225,8 @@ func (m *model) newMonitor(x *machine, fence *failover.Fence) *fitness.Monitor {
 	}
 	return fitness.NewMonitor(fitness.Config{
 		Self: x.name, Quorum: func() bool { return true }, Stop: fence.Stop, Suspicion: func() fitness.Trouble { return fitness.Trouble{} },
-		Disks: []*fitness.Check{disk}, Services: []*fitness.Check{fence.Check(), replicator},
+		Compute: func(ctx context.Context) { retry.Sleep(ctx, 20*time.Millisecond+m.around(m.faultsOf(x).cpu)) },
+		Disks:   []*fitness.Check{disk}, Services: []*fitness.Check{fence.Check(), replicator},
 		Servers: func() (servers []fitness.Server) {
 			for _, other := range m.machines {
 				node := m.node(other)

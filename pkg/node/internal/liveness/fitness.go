@@ -74,7 +74,7 @@ func NewFitness(cfg FitnessConfig) *Fitness {
 		Ask: func(ctx context.Context, server string) (fitness.Answer, error) {
 			return fitness.Fetch(ctx, cfg.Peers, (*f.members.Load())[server].url)
 		},
-		AskReplicator: cfg.Volumes.AskReplicator, Stop: cfg.Fence.Stop, Suspicion: f.address.suspicion,
+		AskReplicator: cfg.Volumes.AskReplicator, Stop: cfg.Fence.Stop, Suspicion: f.address.suspicion, Compute: fitness.Compute,
 		Disks: disks, Services: []*fitness.Check{runtimeCheck(cfg.RuntimeSocket), cfg.Fence.Check(), cfg.Volumes.Check()},
 	})
 	return f

@@ -1,0 +1,61 @@
+package fitness
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// computeSteps takes 20 ms on a Xeon core of 2 GHz.
+	computeSteps = 12_000_000
+	slowCompute  = 250 * time.Millisecond
+	// busyAfterStart is how long a server that has started may keep its CPU busy with catching up.
+	busyAfterStart = 45 * time.Second
+)
+
+// computed keeps the compiler from dropping the computation.
+var computed atomic.Uint64
+
+// Compute is the real Config.Compute. Each step needs the one before, and none needs memory or a special instruction,
+// so the time depends only on the clock rate and on the share of a core that atoll gets. The kernel's pressure figures
+// would not do: a pod that reaches its own CPU limit raises them as much as a throttled machine does.
+func Compute(context.Context) {
+	x := computed.Load()
+	for range computeSteps {
+		x = x*x + 0x9e3779b97f4a7c15
+	}
+	computed.Store(x)
+}
+
+// cpuCheck finds a CPU on which the pods get nothing done while atoll, which outranks them, still answers in time.
+func (m *Monitor) cpuCheck() *Check {
+	work := func(ctx context.Context) Trouble {
+		if m.suspectsCPU() {
+			m.cfg.Compute(ctx)
+		}
+		return Trouble{}
+	}
+	return &Check{Work: work, Within: slowCompute, Late: Trouble{
+		Cause:  "its CPU is starved or throttled",
+		Remedy: "check its load, its fan and its temperature; for a virtual machine, check the host's load and CPU limit",
+	}}
+}
+
+// suspectsCPU is true only while answers are slow, so that a healthy site spends nothing on the computation. A slow CPU
+// delays the answers at both ends, so the peers compute too, and have a time to compare with.
+func (m *Monitor) suspectsCPU() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	if !m.started || now.Sub(m.startedAt) < busyAfterStart {
+		return false
+	}
+	for _, p := range m.peers {
+		recent := p.tally(now, recentWindow)
+		if recent.Late+recent.Strained > 0 {
+			return true
+		}
+	}
+	return false
+}
