@@ -101,7 +101,7 @@ func (w *Worker) beginAction(ctx context.Context, in *releases.Input, l *records
 		}
 	}
 	next := l.ActionFor(in.Key, why, inv)
-	if l.Recalled && why != records.ToMaintain && (next != "" || !s.skipsJobs) {
+	if l.Recalled && why != records.ToMaintain && (next != "" || s.placement.reason != asStandIn) {
 		next = l.OwedAction()
 	}
 	if next == "" {
@@ -158,7 +158,7 @@ func (w *Worker) startAction(ctx context.Context, in *releases.Input, l *records
 	}
 	returns := next == records.ActionRollback
 	switch {
-	case s.skipsJobs && !returns:
+	case s.placement.reason == asStandIn && !returns:
 		l.Recall(in.Key, next, time.Now())
 	case l.TakenBack(in.Key):
 		l.PutBack(in.Key, time.Now())

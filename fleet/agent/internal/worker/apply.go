@@ -51,10 +51,10 @@ func (w *Worker) applyAll(ctx context.Context, a wire.App, b *wire.Bundle, key s
 func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *releases.Release, s *appState) error {
 	a, b, key, objects := in.App, in.Bundle, in.Key, rel.Unstructured()
 	rules := rel.Rules(w.c, b.Health)
-	if s.skipsJobs {
+	if s.placement.reason == asStandIn {
 		objects, rules = slices.DeleteFunc(objects, runsOnce), slices.DeleteFunc(rules, judgesJob)
 	}
-	s.redoesJobs = s.tentative() && slices.ContainsFunc(objects, runsOnce)
+	s.placement.redoesJobs = s.tentative() && slices.ContainsFunc(objects, runsOnce)
 	w.c.Place(objects)
 	inv, revision, err := records.ReadInventory(ctx, w.cfg.KV, a.Name)
 	if err != nil {
@@ -97,7 +97,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	var returning []cluster.Ref
 	// A rollback may bring back a Secret that the change had deleted. No pod can have started without an object that it
 	// requires, so that return must not restart a database.
-	if s.undoes != nil {
+	if s.placement.undoes != nil {
 		returning = apply.Required(objects)
 	}
 	changedConfig, err := apply.MarkChanges(ctx, s.c, objects, old.Want != key, len(old.Objects) > 0 && !old.Removed, returning)

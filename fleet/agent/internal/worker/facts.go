@@ -144,7 +144,7 @@ func (w *Worker) noteStartup(ctx context.Context, site *cluster.Cluster, startin
 	}
 	up.stalled = up.stalled || w.onlyFinalizersLeft(ctx, starting)
 	up.interrupts = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Interrupts(ctx, site, r) })
-	if (s.undoes != nil || s.putBack()) && !up.crashed {
+	if (s.placement.undoes != nil || s.putBack()) && !up.crashed {
 		up.crashed = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Crashes(ctx, w.c, r) })
 	}
 }

@@ -28,7 +28,7 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 		return p, nil, err
 	}
 	s := w.stateOf(app)
-	undone := s.undoes
+	undone := s.placement.undoes
 	guards = s.searchGuards(guards)
 	if undone != nil {
 		guards, removed = rollbackGuards(), false
@@ -78,7 +78,7 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 		case !exists[i]:
 		case live[i].GetDeletionTimestamp() != nil:
 			p.terminating = append(p.terminating, live[i])
-		case s.tentative() && !s.redoesJobs && runsOnce(live[i]):
+		case s.tentative() && !s.placement.redoesJobs && runsOnce(live[i]):
 			later, kept = append(later, r), append(kept, live[i].Object)
 		case stays:
 			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)

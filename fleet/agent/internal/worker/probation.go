@@ -42,8 +42,8 @@ func predates(live *unstructured.Unstructured, p *records.Probation) bool {
 
 // withFailedGuards is recreationGuards for a change that stopped the trade.
 func (w *Worker) withFailedGuards(guards wire.Guards, s *appState) wire.Guards {
-	if s.undoes != nil && s.undoes.Bundle != "" {
-		if failed, err := w.depot.Bundle(s.undoes.Bundle); err == nil {
+	if s.placement.undoes != nil && s.placement.undoes.Bundle != "" {
+		if failed, err := w.depot.Bundle(s.placement.undoes.Bundle); err == nil {
 			guards.AllowDelete = slices.Concat(guards.AllowDelete, failed.Guards.AllowDelete)
 		}
 	}

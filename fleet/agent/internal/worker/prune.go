@@ -32,7 +32,7 @@ func (w *Worker) remove(ctx context.Context, name string, s *appState) {
 		w.queue.AddAfter(name, rest)
 		return
 	}
-	s.trial, s.undoes, s.suspended, s.skipsJobs = nil, nil, nil, false
+	s.trial, s.placement = nil, placement{}
 	inv, revision, err := records.ReadInventory(ctx, w.cfg.KV, name)
 	if err == nil && inv.Epoch > w.epoch {
 		return

@@ -253,7 +253,7 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 		return "", fmt.Errorf("the bundle is that of the app %s", b.App)
 	}
 	restored := s.trial.StartsRestored(key)
-	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && ((!back && s.undoes == nil && !s.putBack()) || restored) {
+	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && ((!back && s.placement.undoes == nil && !s.putBack()) || restored) {
 		inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name)
 		if err != nil {
 			return "", err
@@ -287,7 +287,7 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 	why := records.ToRelease
 	switch {
 	case restored: // this cluster has never had the app, so it is installed
-	case back && s.trial.Bad == a.Key(), s.undoes != nil && s.undoes.Key != "":
+	case back && s.trial.Bad == a.Key(), s.placement.undoes != nil && s.placement.undoes.Key != "":
 		why = records.ToRollBack
 	case back:
 		why = records.ToMaintain

@@ -17,7 +17,7 @@ import (
 // run Jobs.
 
 // tentative reports whether the active release, or removal, stands in for a change that may be put back.
-func (s *appState) tentative() bool { return s.suspended != nil }
+func (s *appState) tentative() bool { return s.placement.reason.tentative() }
 
 // putBack reports whether the active release, or removal, has returned after it had been applied in full.
 func (s *appState) putBack() bool {
@@ -31,11 +31,11 @@ func (w *Worker) loadTrial(ctx context.Context, a wire.App, s *appState) (err er
 	if s.trial == nil || s.tentative() {
 		s.trial, err = records.ReadTrial(ctx, w.cfg.KV, a.Name)
 	}
-	if err == nil && (s.done != key || s.followed != key || s.tentative()) {
+	if err == nil && (s.done != key || s.placement.key != key || s.tentative()) {
 		err = w.followJudge(ctx, a.Name, &a, s)
 	}
 	if err == nil {
-		s.followed = key
+		s.placement.key = key
 	}
 	return err
 }
@@ -48,51 +48,53 @@ func (w *Worker) followJudge(ctx context.Context, app string, active *wire.App, 
 		return err
 	}
 	t, key := s.trial, records.KeyOf(active)
-	s.undoes = undoneBy(active, p, t.Search, keyIn(w.depot.Assigned(), app))
-	tentative := s.undoes != nil && s.undoes.Tentative
-	skipsJobs := tentative && !s.undoes.RunsJobs
-	// The search removes a new app and may run its delete hooks. After those, the app could return only by a new
-	// installation, so such a removal is final.
-	if tentative && !skipsJobs && active == nil {
-		hooks, err := w.deleteHooks(ctx, app)
+	undoes := undoneBy(active, p, t.Search, keyIn(w.depot.Assigned(), app))
+	var deleteHooks []wire.Manifest
+	if active == nil && reasonFor(key, undoes, t.Search, false) == asLastResort {
+		deleteHooks, err = w.deleteHooks(ctx, app)
 		if err != nil {
 			return err
 		}
-		tentative = len(hooks) == 0
 	}
+	was, now := s.placement.reason, reasonFor(key, undoes, t.Search, len(deleteHooks) > 0)
 	// Whether Jobs are left out may have changed, so the same release has to be applied again.
-	if tentative != s.tentative() || skipsJobs != s.skipsJobs {
-		s.done, s.tried, s.redoesJobs = "", "", false
+	if now != was && (now.tentative() || was.tentative()) {
+		s.done, s.tried, s.placement.redoesJobs = "", "", false
 	}
-	s.suspended, s.skipsJobs = nil, skipsJobs
-	switch {
-	case tentative:
+	s.placement.reason, s.placement.undoes, s.placement.suspended = now, undoes, nil
+	switch now {
+	case asStandIn, asLastResort:
 		// A stand-in is not on trial. The stored record is set aside, and a temporary one has the stand-in as the good
 		// release. Nothing in that one changes, so it is never written.
-		s.suspended, s.trial = t, &records.Trial{Good: active}
+		s.placement.suspended, s.trial = t, &records.Trial{Good: active}
 		return w.noteTakenBack(ctx, app, key, s)
-	case s.undoes != nil:
+	case asRollback:
 		if key == "" || (records.KeyOf(t.Good) == key && t.Trying == "" && t.Search == nil) {
 			return nil
 		}
 		// The rollback is final. The change may have passed its own trial, but it has stopped the trade.
 		t.ReturnTo(active)
-	case t.Search == nil, t.Search.PutBack && t.Search.Suspect == key:
-		return nil
-	case t.Search.PutBack:
-		t.Search = nil
-	case t.Search.Suspect == key:
+	case asPutBack:
+		if t.Search.PutBack {
+			return nil
+		}
 		t.Search.PutBack, t.Since = true, time.Now().UTC()
 		// The change had failed its own trial, but the shop did not trade without it either. So it gets another trial.
 		if t.Bad == key && !t.Search.Traded {
 			t.Bad, t.Reason = "", ""
 		}
-	default:
-		good, err := w.beforeCorrection(ctx, t)
-		if err != nil {
-			return err
+	case asAssigned:
+		if t.Search == nil {
+			return nil
 		}
-		t.ReturnTo(good)
+		if t.Search.Out() { // a correction that was pushed during the search
+			good, err := w.beforeCorrection(ctx, t)
+			if err != nil {
+				return err
+			}
+			t.ReturnTo(good)
+		}
+		t.Search = nil
 	}
 	return t.Write(ctx, w.cfg.KV, app, w.epoch)
 }
@@ -136,7 +138,7 @@ func (w *Worker) beforeCorrection(ctx context.Context, t *records.Trial) (*wire.
 }
 
 func (w *Worker) noteTakenBack(ctx context.Context, app, key string, s *appState) error {
-	t, p := s.suspended, s.undoes
+	t, p := s.placement.suspended, s.placement.undoes
 	if t.Search.Out() && t.Search.Suspect == p.Key && t.Search.StandIn == key {
 		return nil
 	}
@@ -162,7 +164,7 @@ func (w *Worker) noteStandIn(ctx context.Context, app string, v health.Verdict, 
 	if s.meter != nil {
 		s.meter.Pause()
 	}
-	t, traded := s.suspended, v.State == wire.StateHealthy && w.trades()
+	t, traded := s.placement.suspended, v.State == wire.StateHealthy && w.trades()
 	if t.Search.Traded == traded {
 		return nil
 	}

@@ -150,7 +150,7 @@ func (w *Worker) patience(s *appState) time.Duration {
 	}
 	closed := verdict.State == wire.CannotTrade && verdict.Cause != wire.CauseNoApps
 	failed := s.trial != nil && s.trial.Bad != "" && s.trial.Bad == s.teardown.key
-	if closed || s.undoes != nil || (failed && !verdict.State.Trades()) || s.teardown.revoked {
+	if closed || s.placement.undoes != nil || (failed && !verdict.State.Trades()) || s.teardown.revoked {
 		return 0
 	}
 	for _, a := range w.depot.Current().Apps {

@@ -110,7 +110,7 @@ func (w *Worker) foreignOperands(ctx context.Context, app string, p *pruning, s 
 	needed := p.stopsOperator() || slices.ContainsFunc(p.deferred, func(r cluster.Ref) bool {
 		return r.IsDefinition() || r.GroupKind() == "/Namespace" || (p.removed && r.Rolls())
 	})
-	if !needed || s.undoes != nil {
+	if !needed || s.placement.undoes != nil {
 		return nil, nil
 	}
 	found, err := w.leavingOthers(ctx, app, s)

@@ -49,7 +49,7 @@ func (w *Worker) beginUninstall(ctx context.Context, inv records.Inventory, s *a
 	}
 	// The judge is taking back a new app, and no user has asked for its removal. A delete hook may wipe volumes, so
 	// none runs if the app has data.
-	if s.undoes != nil && len(r.hooks) > 0 {
+	if s.placement.undoes != nil && len(r.hooks) > 0 {
 		if data, err := w.holdsData(ctx, cluster.Union(inv.Objects, l.Created)); err != nil {
 			return nil, err
 		} else if data {
@@ -118,7 +118,7 @@ func (w *Worker) finishUninstall(ctx context.Context, r *hookRun, done *pruning,
 	}
 	// The app that is taken back may have set a Pod Security level on its namespace, which would go on refusing the
 	// pods of other apps. So its labels are removed, unless a kept workload may need that level.
-	if s.undoes != nil && r.Labelled != "" && !slices.ContainsFunc(done.keep, cluster.Ref.Rolls) {
+	if s.placement.undoes != nil && r.Labelled != "" && !slices.ContainsFunc(done.keep, cluster.Ref.Rolls) {
 		if err := w.labelNamespace(ctx, r, nil); err != nil {
 			return err
 		}

@@ -138,13 +138,9 @@ type appState struct {
 	metricWarnings []string
 
 	startup    startup
-	scaledDown atomic.Bool        // somebody has scaled a workload to zero
-	undoes     *records.Probation // the change that stopped the trade, if the applied release is its rollback
-	suspended  *records.Trial     // the stored trial, while that rollback is tentative
-	skipsJobs  bool               // that rollback starts no Job, and no install or delete hook
-	redoesJobs bool               // that rollback has Jobs of its own, which replace those of the change
-	followed   string             // App.Key of the active release at the last followJudge
-	spared     bool               // see noteOutage
+	scaledDown atomic.Bool // somebody has scaled a workload to zero
+	placement  placement
+	spared     bool // see noteOutage
 
 	wasStopped bool        // by an order, at the last look
 	goodServes atomic.Bool // the wanted release waits for another app, and the good one is healthy meanwhile

@@ -1,0 +1,42 @@
+package worker
+
+import "github.com/atollhq/atoll/fleet/agent/internal/records"
+
+// placement says why the site runs the active release, or removal, of an app. followJudge sets it.
+type placement struct {
+	reason     activeReason
+	key        string             // App.Key of the release to which reason applies
+	undoes     *records.Probation // the change that stopped the trade, if the release is its rollback
+	suspended  *records.Trial     // the stored trial, while that rollback is tentative
+	redoesJobs bool               // a last resort has Jobs of its own, which replace those of the change
+}
+
+type activeReason int
+
+const (
+	asAssigned activeReason = iota
+	// asStandIn is a rollback that may be reversed, and so starts no Job, and no install or delete hook.
+	asStandIn
+	// asLastResort may be reversed too, but runs what a final rollback would run.
+	asLastResort
+	asPutBack
+	asRollback // for good
+)
+
+func (r activeReason) tentative() bool { return r == asStandIn || r == asLastResort }
+
+// reasonFor decides why the release with this key is active. undoes is the result of undoneBy, and search may be nil.
+// After delete hooks an app could return only by a new installation, so a removal that runs them is final.
+func reasonFor(key string, undoes *records.Probation, search *records.Search, runsDeleteHooks bool) activeReason {
+	switch {
+	case undoes == nil && search != nil && search.Suspect == key:
+		return asPutBack
+	case undoes == nil:
+		return asAssigned
+	case undoes.Tentative && !undoes.RunsJobs:
+		return asStandIn
+	case undoes.Tentative && !runsDeleteHooks:
+		return asLastResort
+	}
+	return asRollback
+}
