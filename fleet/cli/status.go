@@ -69,7 +69,14 @@ func (r statusReport) print(w io.Writer) error {
 		return err
 	}
 	a := r.Alerts
-	fmt.Fprintf(w, "\n%s firing: %d critical, %d acknowledged; see `atoll fleet alerts`\n", prose.Count(a.Firing, "alert"), a.Critical, a.Acknowledged)
+	counts := fmt.Sprintf("%s firing: %d critical, %d acknowledged", prose.Count(a.Firing, "alert"), a.Critical, a.Acknowledged)
+	switch {
+	case a.Recovering == a.Firing:
+		counts = prose.Count(a.Recovering, "alert") + " recovering"
+	case a.Recovering > 0:
+		counts += fmt.Sprintf(", %d recovering", a.Recovering)
+	}
+	fmt.Fprintf(w, "\n%s; see `atoll fleet alerts`\n", counts)
 	for _, text := range a.Halted {
 		fmt.Fprintln(w, text)
 	}

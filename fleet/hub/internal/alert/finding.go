@@ -42,6 +42,8 @@ type Finding struct {
 	// Delay is how long the problem must last before it fires. It never fires before NotBefore.
 	Delay     time.Duration
 	NotBefore time.Time
+	// Release is what the site was assigned, for an outage. One that returns after another release is news.
+	Release string
 	// Stale marks the last report of a site that is away. It starts no alert, but keeps one from being called resolved.
 	Stale bool
 }

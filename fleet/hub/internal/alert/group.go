@@ -176,7 +176,7 @@ func (g *grouping) open(scope Scope, first *candidate) *Group {
 func (g *grouping) add(group *Group, c *candidate) {
 	s := g.state
 	m := &Member{Key: c.Key, Text: c.Text, Since: c.began().UTC().Truncate(time.Second), Critical: c.Critical, labels: c.Labels, seen: g.now}
-	m.Remedy, m.fired = c.Remedy, g.now
+	m.Remedy, m.fired, m.release = c.Remedy, g.now, c.Release
 	if before, returned := s.resolved[c.Key]; returned {
 		m.Flaps = before.flaps + 1
 	}

@@ -46,6 +46,26 @@ type Member struct {
 	seen   time.Time // zero until a pass of this process has found the problem
 	fired  time.Time // zero if an earlier process fired it
 	gone   time.Time // zero while the problem is present
+
+	release string // Finding.Release when the problem was last present before a recovery
+	news    bool   // the present outage follows another release, and nobody has been told
+	ended   bool   // a new problem takes this one's place in this pass
+}
+
+// followOutage keeps a damped CannotTrade true to the present outage. One that is news ends the alert once it has
+// lasted long enough for an alert of its own.
+func (m *Member) followOutage(f *Finding, now time.Time) (changed bool) {
+	if m.Type != alertapi.CannotTrade || f.Stale {
+		return false
+	}
+	if !m.gone.IsZero() && f.Since.After(m.Since) {
+		m.Since, m.news, changed = f.Since.UTC(), m.release != f.Release, true
+	}
+	if !m.news {
+		m.release = f.Release
+	}
+	m.ended = m.news && !now.Before(latest(m.Since.Add(f.Delay), f.NotBefore))
+	return changed
 }
 
 // candidate is a problem that has not fired yet.
@@ -136,7 +156,11 @@ func (s *State) index() {
 func (s *State) observe(found []Finding, now time.Time) (changed bool) {
 	for i := range found {
 		f := &found[i]
-		if m := s.firing[f.Key]; m != nil {
+		m := s.firing[f.Key]
+		if m != nil {
+			changed = m.followOutage(f, now) || changed
+		}
+		if m != nil && !m.ended {
 			if f.Critical && !m.Critical {
 				changed, m.Ack = true, 0
 			}
@@ -176,7 +200,7 @@ func (s *State) resolve(now time.Time, sites map[string]bool) (changed bool) {
 				m.gone = now
 			}
 			// A halt ends by a user's action, and does not flap.
-			if now.Sub(m.gone) < resolveAfter(m.Flaps) && !sites[m.Site] && !IsHalt(m.Type) {
+			if now.Sub(m.gone) < resolveAfter(m.Flaps) && !sites[m.Site] && !m.ended && !IsHalt(m.Type) {
 				return false
 			}
 			delete(s.firing, m.Key)

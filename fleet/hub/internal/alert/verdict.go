@@ -56,6 +56,9 @@ func appendVerdict(found []Finding, site *api.Site, now time.Time) []Finding {
 	if t.Server != "" { // the server has waited before it spoke, and so has the hub's probe
 		f.Delay = 0
 	}
+	if f.Type == alertapi.CannotTrade {
+		f.Release = st.Desired
+	}
 	f.Text, f.Remedy = state.Words()+": "+t.Text, t.RemedyFor(site.Name)
 	return append(found, f)
 }

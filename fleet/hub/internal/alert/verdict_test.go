@@ -98,3 +98,32 @@ func TestARecoveryOnOneServerIsNoAllClear(t *testing.T) {
 	w.run(30 * time.Second)
 	w.expect("resolved critical store-0: cannot trade: NoQuorum", "firing warning store-0: at risk: ServersMissing")
 }
+
+func TestAReturningOutageIsTrue(t *testing.T) {
+	const closed = "critical store-0: cannot trade: CheckFailed"
+	w := newWorld(t, 1)
+	outage := func(release string) (began time.Time) {
+		w.setVerdict(0, wire.CanTrade, "", "")
+		w.run(2 * time.Minute)
+		w.sites[0].Status.Desired = release
+		w.setVerdict(0, wire.CannotTrade, "CheckFailed", "")
+		began = w.now
+		w.run(50 * time.Second)
+		return began
+	}
+	outage("r-2")
+	outage("r-2")
+	w.expect("firing "+closed, "resolved "+closed, "firing "+closed)
+
+	began := outage("r-2")
+	w.expect()
+	if since := w.state.Views(w.filter, 1)[0].Since; !since.Equal(began) {
+		t.Errorf("the damped outage began at %s, and the alert says %s", began, since)
+	}
+
+	began = outage("r-3")
+	sent := w.expect("resolved "+closed, "firing "+closed)
+	if !sent[1].View.Since.Equal(began) {
+		t.Errorf("the outage after a release began at %s, and the message says %s", began, sent[1].View.Since)
+	}
+}

@@ -1,10 +1,14 @@
 package alertapi
 
+import "slices"
+
 // Summary counts firing alerts, for the dashboard's header and for `atoll fleet status`.
 type Summary struct {
 	Firing       int `json:"firing"`
 	Critical     int `json:"critical"`
 	Acknowledged int `json:"acknowledged"`
+	// Recovering counts those of Firing whose problems are all gone, and which only the damping keeps.
+	Recovering int `json:"recovering,omitempty"`
 	// Severity is the highest among the alerts that nobody has acknowledged.
 	Severity string `json:"severity,omitempty"`
 	// Halted has the summaries of the alerts about runs and host updates.
@@ -18,6 +22,9 @@ func Summarize(alerts []Alert) (s Summary) {
 	var first *Alert
 	for i := range alerts {
 		a := &alerts[i]
+		if len(a.Problems) == a.Count && !slices.ContainsFunc(a.Problems, func(p Problem) bool { return !p.Recovering }) {
+			s.Recovering++
+		}
 		if s.Firing++; a.Severity == Critical {
 			s.Critical++
 		}
