@@ -449,6 +449,11 @@ spec:
                           status: {description: The status that passes. The default is any from 200 to 299., type: integer, minimum: 200, maximum: 599}
                           contains: {description: Text that the first MiB of the answer must contain., type: string, maxLength: 100}
                           timeoutSeconds: {description: The default is 5., type: integer, minimum: 1, maximum: 15}
+                          periodAfterChangeSeconds:
+                            description: The pause between two attempts while the site judges a release. The default is 1. Raise it for a costly check.
+                            type: integer
+                            minimum: 1
+                            maximum: 10
                 telemetry:
                   description: Turns on metrics and logs, which the site sends through its hub. An empty object takes the defaults.
                   type: object

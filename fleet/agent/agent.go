@@ -123,6 +123,10 @@ type Config struct {
 	Trade func(context.Context) wire.Trade
 	// CheckTimeout returns the longest timeout among the trade checks. It may be nil.
 	CheckTimeout func() time.Duration
+	// HurryChecks makes the trade checks run every second, for the next few seconds. It may be nil.
+	HurryChecks func()
+	// Uptime returns how long ago the machine has booted. With nil, the agent's own start counts as a boot.
+	Uptime func() (time.Duration, error)
 	// Devices returns the site's devices. It is nil in an adopted cluster.
 	Devices func(context.Context) (wire.Devices, error)
 	// PowerGate, if set, says why the site's power allows no change now, or returns "".
@@ -335,13 +339,13 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	if restarts != nil {
 		wg.Go(func() { restarts.Run(ctx) })
 	}
-	talk.judge = a.cfg.newJudge(work, restarts, epoch, time.Since(a.began))
+	talk.judge = a.cfg.newJudge(work, restarts, epoch, a.uptime())
 	if talk.judge != nil {
 		work.Verdict, work.NodeTransition = talk.verdict.Now, talk.boxes.LastTransition
 	}
 	recovery := newRecovery(a.cfg, work, talk)
 	talk.activator = activator.New(activator.Config{
-		Progress: sets.Progress, Activated: work.Accepted, ForgetFailure: work.ForgetFailure, PowerGate: a.cfg.PowerGate,
+		Progress: sets.Progress, Activated: talk.activated(work), ForgetFailure: work.ForgetFailure, PowerGate: a.cfg.PowerGate,
 		Operations: a.cfg.Operations, Trade: a.cfg.Trade,
 		Hello: func() { pace.Poke(talk.poked) }, Online: func() bool { return talk.client.Status().Online },
 		Identity: a.cfg.Identity, Now: a.cfg.Now, Pace: pace.Intervals(a.cfg.Pace), Log: a.log, Judge: talk.judge,
@@ -370,7 +374,7 @@ func (a *Agent) lead(ctx context.Context, term, epoch uint64) {
 	wg.Go(func() { boxes.Run(ctx) })
 	wg.Go(func() { talk.orders.storage.Run(ctx) })
 	wg.Go(func() {
-		talk.verdict.Run(ctx, talk.judgedTrade(work), a.cfg.Pace.Health, func() { pace.Poke(states.Changed) })
+		talk.verdict.Run(ctx, talk.judgedTrade(work), talk.awaitNextVerdict, func() { pace.Poke(states.Changed) })
 	})
 	wg.Go(func() { talk.devices.Run(ctx, a.cfg.Devices, a.cfg.Pace.Health, func() { pace.Poke(states.Changed) }) })
 	wg.Go(func() { recovery.run(ctx) })

@@ -58,6 +58,7 @@ type talk struct {
 	runs      *runsite.Runner
 	runImages *runs.Images
 	verdict   tradereport.Watch
+	reassess  chan struct{} // ends the pause between two verdicts
 	uplink    *uplink.Monitor
 	devices   report.Devices
 	journal   *journal.Journal // nil at a site without a verdict
@@ -75,7 +76,7 @@ type talk struct {
 
 func newTalk(a *Agent, s *report.States, b *report.Nodes, link *uplink.Monitor, epoch uint64) *talk {
 	t := &talk{cfg: a.cfg, depot: a.depot, store: a.store, states: s, boxes: b, reach: a.reach, epoch: epoch, poked: make(chan struct{}, 1)}
-	t.moving = &a.moving
+	t.moving, t.reassess = &a.moving, make(chan struct{}, 1)
 	t.services = newServices(t)
 	t.journal = t.newJournal()
 	t.runs, t.runImages = newRuns(a.cfg)

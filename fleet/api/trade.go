@@ -108,7 +108,10 @@ func (t *SiteTrade) takeSearch(search wire.Search, was *SiteTrade, now *metav1.T
 func (t *SiteTrade) Detail() string {
 	switch t.Search {
 	case wire.Searching:
-		return t.Text + "; the site is testing whether a recent release caused the outage"
+		if t.State.Trades() {
+			return t.Text + "; the site is testing whether a recent release caused the outage"
+		}
+		return t.Text + "; a recent release may have caused the outage"
 	case wire.Unexplained:
 		return t.Text + "; no release explains the outage"
 	}

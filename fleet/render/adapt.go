@@ -100,6 +100,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, setsProfile) {
 			v.requires = max(v.requires, wire.CapabilitySearch)
 		}
+		if slices.ContainsFunc(v.objects, limitsTradeCheck) {
+			v.requires = max(v.requires, wire.CapabilityQuickChecks)
+		}
 		w.checkMetricRules(v)
 		for _, f := range v.warnings {
 			w.warnOf(w.forSource(v, f))

@@ -1,6 +1,8 @@
 package render
 
 import (
+	"slices"
+
 	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/internal/contract/annotation"
 	"github.com/atollhq/atoll/internal/contract/settings"
@@ -42,6 +44,13 @@ func setsUPS(o *object) bool {
 // setsProfile reports whether a site below level wire.CapabilitySearch would refuse an object.
 func setsProfile(o *object) bool {
 	return o.is(settings.Group, settings.Kind) && setsAnyPath(o.data["spec"], "profile")
+}
+
+// limitsTradeCheck reports whether a site below level wire.CapabilityQuickChecks would refuse an object.
+func limitsTradeCheck(o *object) bool {
+	checks, _ := dryrun.At(o.data, []string{"spec", "trade", "checks"}).([]any)
+	return o.is(settings.Group, settings.Kind) &&
+		slices.ContainsFunc(checks, func(check any) bool { return dryrun.At(check, []string{"periodAfterChangeSeconds"}) != nil })
 }
 
 // setsUplink reports whether an object has a field that a site below level wire.CapabilityUplink would refuse.

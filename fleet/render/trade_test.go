@@ -18,6 +18,9 @@ func TestTradeChecksInThePlan(t *testing.T) {
 		"a URL for a path":     {"{checks: [{name: sale, path: 'https://till/sale'}]}", wire.Capability, "is not the path of a URL"},
 		"a field of a probe":   {"{checks: [{name: sale, path: /, httpHeaders: []}]}", wire.Capability, "httpHeaders"},
 		"a check without name": {"{checks: [{path: /}]}", wire.Capability, "name"},
+		"a limit":              {"{checks: [{name: sale, path: /, periodAfterChangeSeconds: 10}]}", wire.Capability, "!refused"},
+		"a limit at 0.5":       {"{checks: [{name: sale, path: /, periodAfterChangeSeconds: 5}]}", wire.CapabilitySearch, "needs capability level 14"},
+		"a limit too long":     {"{checks: [{name: sale, path: /, periodAfterChangeSeconds: 11}]}", wire.Capability, "periodAfterChangeSeconds"},
 		"no server":            {"{servers: 0}", wire.Capability, "servers"},
 	} {
 		manifest := "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll}\nspec: {trade: " + row.trade + "}\n"

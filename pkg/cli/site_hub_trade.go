@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/status"
@@ -22,8 +24,25 @@ func wireTrade(verdict func(context.Context) status.Trade) func(context.Context)
 			}
 		}
 		return wire.Trade{
-			Expiring: expiring,
-			State:    wire.TradeState(v.State), Cause: string(v.Cause().Cause), Text: wire.OneLine(v.Text()), Remedy: wire.OneLine(v.Cause().Remedy), Checks: v.Checks,
+			Expiring: expiring, Ready: !slices.ContainsFunc(v.Reasons, mayEndByItself), Silent: silentServers(v),
+			State: wire.TradeState(v.State), Cause: string(v.Cause().Cause), Text: wire.OneLine(v.Text()), Remedy: wire.OneLine(v.Cause().Remedy), Checks: v.Checks,
 		}
 	}
+}
+
+// mayEndByItself reports whether a problem is one that a site goes through while it recovers from a boot or a failure.
+func mayEndByItself(r status.TradeReason) bool {
+	return slices.Contains([]status.TradeCause{
+		status.NoQuorum, status.NotAssessed, status.AppStopped, status.VolumeUnavailable, status.PodNetworkFailing,
+		status.WebhookBlocking, status.VirtualIPConflict, status.NetworkUnavailable, status.LowBattery,
+	}, r.Cause)
+}
+
+func silentServers(v status.Trade) string {
+	for _, r := range v.Reasons {
+		if r.Cause == status.ServersMissing {
+			return strings.Join(r.Names, " ")
+		}
+	}
+	return ""
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/pkg/internal/devices"
 	"github.com/atollhq/atoll/pkg/internal/egress"
 	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
+	"github.com/atollhq/atoll/pkg/node/internal/machine"
 	"github.com/atollhq/atoll/pkg/node/internal/nodemqtt"
 	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/run"
@@ -76,6 +77,10 @@ type Host struct {
 	Uplink func() *settings.Uplink
 	// CheckTimeout returns the longest timeout among the trade checks.
 	CheckTimeout func() time.Duration
+	// HurryChecks makes all servers run the trade checks every second, for the next few seconds.
+	HurryChecks func()
+	// Uptime returns how long ago the machine has booted.
+	Uptime func() (time.Duration, error)
 	// HostUpdates returns the steps of host updates for one term as the leader.
 	HostUpdates func() (hosts.Step, error)
 	// Rekey replaces the site's keys.
@@ -122,7 +127,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Trade: n.verdict.Verdict, PowerGate: n.ups.Gate, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
 			Rekey: &n.rekey, OfferTelemetryHub: offerTelemetryHub, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink }, Devices: n.devices.List,
-			CheckTimeout: n.verdict.CheckTimeout, Operations: n.sessions.site,
+			CheckTimeout: n.verdict.CheckTimeout, HurryChecks: n.verdict.Hurry, Uptime: machine.Uptime, Operations: n.sessions.site,
 			OfferBreaches: n.verdict.UseBreaches, OfferRestartRisk: n.verdict.UseRestartRisk,
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()

@@ -104,6 +104,8 @@ type shopOptions struct {
 	plainDisks bool
 	// oneNode makes a shop of a single server.
 	oneNode bool
+	// threeServers is for a teamShop, which otherwise has one.
+	threeServers bool
 	// secondSite leaves room in the lab for another shop.
 	secondSite bool
 	// spareNodes are further machines beside oneNode, which stay off until addServers.
@@ -361,7 +363,7 @@ func (s *shop) awaitSelling() {
 	})
 }
 
-var threeCurrentCopies = regexp.MustCompile(`shop/data-db-0 +healthy .*(n\d current.*){3}`)
+var threeCurrentCopies = regexp.MustCompile(`(shop|pos)/data-db-0 +healthy .*(n\d current.*){3}`)
 
 // awaitWhole waits until the site would survive the loss of any node.
 func (s *shop) awaitWhole() {

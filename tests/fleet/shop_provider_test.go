@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -19,7 +18,6 @@ type paymentProvider struct {
 	down    bool
 	refused map[string]bool // by key
 	lastKey string
-	checks  []time.Time // when the trade check's sales were approved
 }
 
 func (s *shop) startProvider() *paymentProvider {
@@ -42,8 +40,6 @@ func (p *paymentProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case p.refused[p.lastKey]:
 		w.WriteHeader(http.StatusUnauthorized)
-	case r.URL.Path == "/charge/0":
-		p.checks = append(p.checks, time.Now())
 	}
 }
 
@@ -70,16 +66,4 @@ func (p *paymentProvider) awaitKey(key string) {
 		}
 		return nil
 	})
-}
-
-// checkBefore returns when the trade check last paid before a time.
-func (p *paymentProvider) checkBefore(t time.Time) time.Time {
-	p.t.Helper()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	i, _ := slices.BinarySearchFunc(p.checks, t, time.Time.Compare)
-	if i == 0 {
-		p.t.Fatal("no trade check has reached the payment provider")
-	}
-	return p.checks[i-1]
 }

@@ -1,118 +1,171 @@
 package fleet_test
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
 	earlier "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
-// checkPeriod is the pause of a passing trade check. Where in that pause an outage begins changes its length by as much.
-const checkPeriod = 10 * time.Second
-
-// rollbackSeries is one row of the benchmark, measured on a shop of its own.
-type rollbackSeries struct {
-	name, title, binary string
-	push                func(s *teamShop, round int) (bad appChange, good []appChange)
-	// closed has the seconds of each round, and centred the same had the outage begun midway between two checks.
-	closed, centred []float64
+// rollbackCase is one row of the benchmark.
+type rollbackCase struct {
+	name, title string
+	// push may be nil, for the outage of the fault alone.
+	push func(s *teamShop, version string) (bad appChange, good []appChange)
+	// fault comes three seconds after the sales have stopped. It may be nil.
+	fault func(s *teamShop) (repair func())
 }
 
-// TestShopRollbackBenchmark measures how long bad pushes close a canary. The two versions run side by side, and so
-// under the same load. It fails on a wrong blame or a lost sale, and never on a time.
+func rollbackCases() []rollbackCase {
+	one := (*teamShop).pushBadTill
+	return []rollbackCase{
+		{name: "one", title: "A till that refuses sales", push: one},
+		{name: "service", title: "A Service that selects nothing", push: (*teamShop).pushBadService},
+		{name: "three", title: "A bad policy before two good pushes", push: (*teamShop).pushBadPolicyOfThree},
+		{name: "ten", title: "A bad till among nine good pushes", push: (*teamShop).pushBadTillOfTen},
+		{name: "restart", title: "A bad till, and atoll restarts on the leader", push: one, fault: (*teamShop).restartLeader},
+		{name: "death", title: "The leader dies, without a push", fault: (*teamShop).killLeader},
+		{name: "death", title: "A bad till, and the leader dies", push: one, fault: (*teamShop).killLeader},
+		{name: "power", title: "A power cut, without a push", fault: (*teamShop).cutAllPower},
+		{name: "power", title: "A bad till, and a power cut", push: one, fault: (*teamShop).cutAllPower},
+	}
+}
+
+// TestShopRollbackBenchmark measures how long bad pushes close a canary of three servers. The two versions run side by
+// side, and so under the same load. It fails on a wrong blame or a lost sale, and never on a time.
+// ATOLL_SHOP_STEPS=one,ten selects cases.
 func TestShopRollbackBenchmark(t *testing.T) {
 	tier.Manual(t, "ATOLL_BENCH_ROLLBACK")
-	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_BENCH_ROUNDS"), "3"))
-	if err != nil || rounds < 1 {
-		t.Fatal("ATOLL_BENCH_ROUNDS must be a positive number")
-	}
-	all := []*rollbackSeries{
-		{name: "released", title: "One bad push, 0.4", binary: earlier.FourthBinary(t), push: (*teamShop).pushOneBad},
-		{name: "one", title: "One bad push", push: (*teamShop).pushOneBad},
-		{name: "three", title: "One bad among three pushes", push: (*teamShop).pushOneBadOfThree},
-	}
+	only := os.Getenv("ATOLL_SHOP_STEPS")
+	cases := slices.DeleteFunc(rollbackCases(), func(c rollbackCase) bool {
+		return only != "" && !slices.Contains(strings.Split(only, ","), c.name)
+	})
+	today, released := make([]string, len(cases)), make([]string, len(cases))
 	var shops sync.WaitGroup
-	for _, series := range all[:2] { // a third lab would starve the nodes on two cores
-		shops.Go(func() { t.Run(series.name, func(t *testing.T) { series.measure(t, rounds) }) })
-	}
+	shops.Go(func() { t.Run("today", func(t *testing.T) { measureRollbacks(t, "", cases, today) }) })
+	shops.Go(func() {
+		t.Run("released", func(t *testing.T) { measureRollbacks(t, earlier.FifthBinary(t), cases, released) })
+	})
 	shops.Wait()
-	t.Run(all[2].name, func(t *testing.T) { all[2].measure(t, rounds) })
 
-	fmt.Print("\n| Seconds closed | Rounds | Mean | Mean, centred between two checks | Longest |\n|---|---|---|---|---|\n")
-	cell := func(seconds float64, released []float64) string {
-		if len(released) == 0 {
-			return fmt.Sprintf("%.1f", seconds)
-		}
-		return fmt.Sprintf("%.1f (%.2f times 0.4's mean)", seconds, seconds/meanOf(released))
-	}
-	for _, r := range all {
-		if len(r.closed) > 0 {
-			fmt.Printf("| %s | %.1f | %s | %s | %s |\n", r.title, r.closed, cell(meanOf(r.closed), all[0].closed),
-				cell(meanOf(r.centred), all[0].centred), cell(slices.Max(r.closed), all[0].closed))
-		}
+	fmt.Print("\n| Seconds closed | Today | 0.5 |\n|---|---|---|\n")
+	for i, c := range cases {
+		fmt.Printf("| %s | %s | %s |\n", c.title, today[i], released[i])
 	}
 }
 
-func meanOf(values []float64) (mean float64) {
-	for _, v := range values {
-		mean += v / float64(len(values))
-	}
-	return mean
-}
-
-func (r *rollbackSeries) measure(t *testing.T, rounds int) {
-	s := openTeamShop(t, shopOptions{plainDisks: true, binary: r.binary})
-	for round := range rounds {
+func measureRollbacks(t *testing.T, binary string, cases []rollbackCase, cells []string) {
+	s := openTeamShop(t, shopOptions{plainDisks: true, threeServers: true, binary: binary})
+	for i, c := range cases {
+		s.awaitWhole()
 		s.awaitSteady()
-		// Every series pushes at the same points of the check's period, which are spread evenly.
-		offset := checkPeriod * time.Duration(round) / time.Duration(rounds)
-		time.Sleep(time.Until(s.provider.checkBefore(time.Now()).Add(checkPeriod+offset)) % checkPeriod)
-		pushed := time.Now()
-		bad, good := r.push(s, round)
-		s.awaitHalted(bad, stoppedTheTrade)
-		s.awaitPassed(good...)
+		began := time.Now()
+		var bad appChange
+		var good []appChange
+		if c.push != nil {
+			bad, good = c.push(s, fmt.Sprint(i+2))
+		}
+		repair := func() {}
+		if c.fault != nil {
+			if c.push != nil {
+				s.awaitClosedFor(began, 3*time.Second)
+			}
+			repair = c.fault(s)
+		}
+		if c.push != nil {
+			s.awaitRollbackOf(bad)
+			s.awaitPassed(good...)
+		}
 		s.awaitSelling()
 
-		from, to := s.closure(pushed)
-		phase := from.Sub(s.provider.checkBefore(from))
-		r.closed = append(r.closed, to.Sub(from).Seconds())
-		r.centred = append(r.centred, (to.Sub(from) + phase - checkPeriod/2).Seconds())
-		s.logf("%s closed the shop %.1f s after a check, for %v", bad.app, phase.Seconds(), s.sales.outages(pushed))
-		if round < rounds-1 {
+		var closed time.Duration
+		for _, o := range s.sales.outages(began) {
+			closed += o.to.Sub(o.from)
+		}
+		cells[i] = fmt.Sprintf("%.1f", closed.Seconds())
+		s.logf("result %s: %s s: %v", c.title, cells[i], s.sales.outages(began))
+		repair()
+		if c.push != nil {
 			s.revertApp(bad)
 		}
 	}
 	s.wantAllSales()
 }
 
-func (s *teamShop) pushOneBad(round int) (bad appChange, good []appChange) {
-	return s.releaseTill(posTill{version: fmt.Sprint(round+2, "-wrong")}), nil
+// awaitRollbackOf allows for nine good pushes that are put back first, one at a time.
+func (s *teamShop) awaitRollbackOf(bad appChange) {
+	eventually(s.t, 15*time.Minute, "the rollback of "+bad.app, func() error {
+		a := s.appsAtHub()[bad.app]
+		if !a.is(wire.StateRolledBack) {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
+	s.awaitHalted(bad, stoppedTheTrade)
 }
 
-// pushOneBadOfThree takes turns: a bad till comes last, a bad till comes first, and a bad policy comes before a good
-// till, which is then the likelier suspect.
-func (s *teamShop) pushOneBadOfThree(round int) (bad appChange, good []appChange) {
-	version := fmt.Sprint(round + 2)
-	isolate := func(app string) appChange {
-		const policy = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: rule, labels: {version: %q}}, " +
-			"spec: {podSelector: {matchLabels: {app: %s}}, policyTypes: [Ingress]}}\n"
-		return s.pushApp(s.work, "security", map[string]string{
-			"security/app.yaml": "namespace: pos\n", "security/policy.yaml": fmt.Sprintf(policy, version, app),
-		})
+func (s *teamShop) awaitClosedFor(since time.Time, length time.Duration) {
+	eventually(s.t, 2*time.Minute, "a refused sale", func() error {
+		if len(s.sales.outages(since)) == 0 {
+			return fmt.Errorf("none since %s", since)
+		}
+		return nil
+	})
+	time.Sleep(time.Until(s.sales.outages(since)[0].from.Add(length)))
+}
+
+func (s *teamShop) pushBadTill(version string) (bad appChange, good []appChange) {
+	return s.releaseTill(posTill{version: version + "-wrong"}), nil
+}
+
+func (s *teamShop) pushBadService(string) (bad appChange, good []appChange) {
+	const file = "till/templates/till.yaml"
+	manifest := s.tillFiles(posTill{version: "1"})[file]
+	broken := strings.Replace(manifest, "spec: {selector: {app: till}", "spec: {selector: {app: none}", 1)
+	return s.pushApp(s.pos, "till", map[string]string{file: broken}), nil
+}
+
+// pushBadPolicyOfThree makes the bad push the least likely suspect.
+func (s *teamShop) pushBadPolicyOfThree(version string) (bad appChange, good []appChange) {
+	const policy = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: rule}, " +
+		"spec: {podSelector: {matchLabels: {app: db}}, policyTypes: [Ingress]}}\n"
+	bad = s.pushApp(s.work, "security", map[string]string{"security/app.yaml": "namespace: pos\n", "security/policy.yaml": policy})
+	return bad, []appChange{s.releaseTill(posTill{version: version}), s.releaseBoard(version)}
+}
+
+func (s *teamShop) pushBadTillOfTen(version string) (bad appChange, good []appChange) {
+	for i := range 9 {
+		if i == 7 {
+			bad, _ = s.pushBadTill(version)
+		}
+		app := fmt.Sprint("notice", i)
+		good = append(good, s.pushApp(s.signs, app, map[string]string{
+			app + "/app.yaml":    "namespace: signs\n",
+			app + "/notice.yaml": fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: %s}}\n", app),
+		}))
 	}
-	switch round % 3 {
-	case 0:
-		good = []appChange{s.releaseBoard(version), isolate("none")}
-		return s.releaseTill(posTill{version: version + "-wrong"}), good
-	case 1:
-		return s.releaseTill(posTill{version: version + "-wrong"}), []appChange{isolate("none"), s.releaseBoard(version)}
-	}
-	return isolate("db"), []appChange{s.releaseTill(posTill{version: version}), s.releaseBoard(version)}
+	return bad, good
+}
+
+func (s *teamShop) restartLeader() (repair func()) {
+	noError(s.t, s.vipHolder().Restart(s.t.Context()))
+	return func() {}
+}
+
+func (s *teamShop) killLeader() (repair func()) {
+	leader := s.vipHolder()
+	s.kill(leader)
+	return func() { s.start(leader) }
+}
+
+func (s *teamShop) cutAllPower() (repair func()) {
+	s.powerCut()
+	return func() {}
 }

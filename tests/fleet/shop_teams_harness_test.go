@@ -70,7 +70,7 @@ stringData: {password: %s}
 	firstPaymentKey, secondPaymentKey = "first-key", "second-key"
 )
 
-// teamShop is a shop of one server with three owners. Team pos runs PostgreSQL and a till whose sales need a payment
+// teamShop is a shop with three owners. Team pos runs PostgreSQL and a till whose sales need a payment
 // provider, team signs runs a board that no sale needs, and the platform has the trade check.
 type teamShop struct {
 	*shop
@@ -82,7 +82,7 @@ type teamShop struct {
 func openTeamShop(t *testing.T, o shopOptions) *teamShop {
 	t.Helper()
 	s := &teamShop{}
-	o.oneNode, o.tillHost, o.deploy = true, "till.test", s.deploy
+	o.oneNode, o.tillHost, o.deploy = !o.threeServers, "till.test", s.deploy
 	openShop(t, o)
 	s.sales.patience.Store(int64(5 * time.Second)) // as the trade check has, since other shops share the machine
 	// Only now, because a rollout that can halt would have waited for the site's first contact.

@@ -46,9 +46,11 @@ const (
 	CapabilityCharacterDevices = CapabilitySearch
 	// CapabilityCertificates adds spec.certificates in SiteSettings, and the annotation atoll.dev/tls-secret.
 	CapabilityCertificates = CapabilitySearch
+	// CapabilityQuickChecks adds periodAfterChangeSeconds to the trade checks of SiteSettings.
+	CapabilityQuickChecks = 14
 
 	// Capability is the level of this binary.
-	Capability = CapabilitySearch
+	Capability = CapabilityQuickChecks
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,

@@ -55,6 +55,11 @@ type Trade struct {
 	Expiring *Expiring `json:"expiring,omitempty"`
 	// Search is set while the site finds out by itself which release, if any, has stopped its trade.
 	Search Search `json:"search,omitempty"`
+
+	// The rest stays at the site. Ready is set while no app, volume or network that a sale may need is down.
+	Ready bool `json:"-"`
+	// Silent has the names of the servers that do not answer or are not ready, separated by spaces.
+	Silent string `json:"-"`
 }
 
 // Search is how far a site has come in taking back recent releases.

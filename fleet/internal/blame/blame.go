@@ -11,15 +11,23 @@ type Times struct {
 	// Proof is how long a site has to trade after a change. Proof outlasts three readiness probes at Kubernetes'
 	// default period, and the pause of a passing trade check followed by two attempts that time out.
 	Proof time.Duration
-	// Outage is how long a site may be unable to trade. A dead node is marked as not ready sooner than that.
+	// Confirm is how long a site may be unable to trade just after a change, when its checks run every second. The
+	// check has then failed about five times in a row.
+	Confirm time.Duration
+	// Effect is how long the checks take to pass once the pods that they need are ready.
+	Effect time.Duration
+	// Outage is how long a site may be unable to trade otherwise. A dead node is marked as not ready sooner than that.
 	Outage time.Duration
-	// Recovery is how long a site gets to trade again after a boot, a node's failure or maintenance.
+	// Recovery is the longest time that a site gets to trade again after a boot, a node's failure or maintenance.
 	Recovery time.Duration
 }
 
 // For returns the times of a site whose slowest trade check has that timeout, which may be 0. Tests shorten unit.
 func For(unit, checkTimeout time.Duration) Times {
-	return Times{Proof: 5*unit/2 + max(2*checkTimeout, unit), Outage: 2 * unit, Recovery: 18 * unit}
+	return Times{
+		Proof:   5*unit/2 + max(2*checkTimeout, unit),
+		Confirm: 35 * unit / 100, Effect: 8 * unit / 10, Outage: 2 * unit, Recovery: 18 * unit,
+	}
 }
 
 // PointsAtRelease reports whether the cause of a verdict lies in the apps, rather than in the nodes, the power or

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/internal/retry"
 )
 
 // rewordEvery limits the reports that change only the text, which may count minutes or bytes.
@@ -22,8 +21,8 @@ type Watch struct {
 	sentAt    time.Time
 }
 
-// Run asks for the verdict at an interval until ctx ends, and calls changed when Unsent has one. ask may be nil.
-func (w *Watch) Run(ctx context.Context, ask func(context.Context) wire.Trade, every time.Duration, changed func()) {
+// Run asks for the verdict until pause returns false, and calls changed when Unsent has one. ask may be nil.
+func (w *Watch) Run(ctx context.Context, ask func(context.Context) wire.Trade, pause func(context.Context) bool, changed func()) {
 	for ask != nil {
 		now := ask(ctx)
 		if ctx.Err() != nil {
@@ -35,7 +34,7 @@ func (w *Watch) Run(ctx context.Context, ask func(context.Context) wire.Trade, e
 		if w.Unsent() != nil {
 			changed()
 		}
-		if !retry.Sleep(ctx, every) {
+		if !pause(ctx) {
 			return
 		}
 	}
@@ -65,7 +64,8 @@ func (w *Watch) Confirm(sent *wire.Trade) {
 func (w *Watch) Resend() { w.Confirm(&wire.Trade{}) }
 
 func sameCause(a, b wire.Trade) bool {
-	return a.State == b.State && a.Cause == b.Cause && a.Checks == b.Checks && a.Search == b.Search
+	sameStep := a.Search == b.Search && (a.Search == "" || a.Remedy == b.Remedy) // the remedy says what a search waits for
+	return a.State == b.State && a.Cause == b.Cause && a.Checks == b.Checks && sameStep
 }
 
 // Now returns the last verdict, which has no state before the first.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/tradereport"
+	"github.com/atollhq/atoll/internal/retry"
 )
 
 func TestOnlyNewsIsReported(t *testing.T) {
@@ -17,7 +18,8 @@ func TestOnlyNewsIsReported(t *testing.T) {
 		var now atomic.Pointer[wire.Trade]
 		var reports atomic.Int32
 		now.Store(&wire.Trade{State: wire.CanTrade})
-		go w.Run(t.Context(), func(context.Context) wire.Trade { return *now.Load() }, time.Second, func() {
+		pause := func(ctx context.Context) bool { return retry.Sleep(ctx, time.Second) }
+		go w.Run(t.Context(), func(context.Context) wire.Trade { return *now.Load() }, pause, func() {
 			w.Confirm(w.Unsent())
 			reports.Add(1)
 		})

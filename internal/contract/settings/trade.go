@@ -37,6 +37,8 @@ type TradeCheck struct {
 	Status         int               `json:"status,omitempty"`
 	Contains       string            `json:"contains,omitempty"`
 	TimeoutSeconds int               `json:"timeoutSeconds,omitempty"`
+
+	PeriodAfterChangeSeconds int `json:"periodAfterChangeSeconds,omitempty"`
 }
 
 // Headers are the HTTP headers that a Secret holds.
@@ -71,6 +73,11 @@ func (c TradeCheck) HTTPMethod() string { return strings.ToUpper(cmp.Or(c.Method
 // Timeout returns how long the check waits for its answer.
 func (c TradeCheck) Timeout() time.Duration {
 	return time.Duration(cmp.Or(c.TimeoutSeconds, 5)) * time.Second
+}
+
+// PeriodAfterChange returns the pause between two attempts while the site judges a release.
+func (c TradeCheck) PeriodAfterChange() time.Duration {
+	return time.Duration(cmp.Or(c.PeriodAfterChangeSeconds, 1)) * time.Second
 }
 
 func (t *Trade) validate(ps *problems) {

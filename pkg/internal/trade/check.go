@@ -32,6 +32,8 @@ type Check struct {
 	Status   int // 0 is any of 200 to 299
 	Contains string
 	Timeout  time.Duration
+	// Hurried is the pause between two attempts after Checker.Hurry.
+	Hurried time.Duration
 }
 
 // Try makes the request to an address of the site. roots is needed for HTTPS only. The error quotes neither a header

@@ -79,6 +79,29 @@ func TestHistory(t *testing.T) {
 	}
 }
 
+func TestHurriedAttempts(t *testing.T) {
+	for period, want := range map[time.Duration]int{time.Second: 60, 5 * time.Second: 12, passingEvery: 6} {
+		h, start := history{check: Check{Hurried: period}}, time.Unix(0, 0)
+		attempts := 0
+		for now := start; now.Sub(start) < time.Minute; now = h.next(true) {
+			h.note(nil, now)
+			attempts++
+		}
+		if attempts != want {
+			t.Errorf("%d attempts in a minute at a period of %s, want %d", attempts, period, want)
+		}
+	}
+
+	h, now := history{check: Check{Hurried: time.Second}}, time.Unix(0, 0)
+	for _, attempt := range "...x...x...x...x." {
+		h.note(map[rune]error{'x': errors.New("refused")}[attempt], now)
+		now = h.next(true)
+	}
+	if got := h.result(now); got.Outcome != Passes {
+		t.Errorf("lapses of extra attempts make the check %s", got.Outcome)
+	}
+}
+
 func TestCombine(t *testing.T) {
 	holder := func(o Outcome) Result { return Result{Name: "sale", Outcome: o, Local: true} }
 	other := func(o Outcome) Result { return Result{Name: "sale", Outcome: o} }

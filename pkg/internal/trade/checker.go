@@ -10,12 +10,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 const (
 	passingEvery = 10 * time.Second
 	failingEvery = 2 * time.Second
+	// HurryLasts outlasts the leader's longest pause between two verdicts while it judges a release.
+	HurryLasts = 5 * time.Second
 	// A check is unsteady if it began to fail so many times within unsteadyWithin, as when one pod of two is broken.
 	unsteadyFrom   = 3
 	unsteadyWithin = 2 * time.Minute
@@ -72,7 +74,8 @@ func Combine(own []Result, others ...[]Result) []Result {
 // history is the recent attempts of one check.
 type history struct {
 	check    Check
-	due      time.Time
+	last     time.Time   // when the last attempt ended
+	due      time.Time   // of the next attempt without hurry
 	passed   bool        // ever
 	failures int         // in a row
 	lapses   []time.Time // when runs of failures began
@@ -80,12 +83,27 @@ type history struct {
 	local    bool
 }
 
+// next returns when the check is to be tried again.
+func (h *history) next(hurry bool) time.Time {
+	soon := h.last.Add(h.check.Hurried)
+	if hurry && soon.Before(h.due) {
+		return soon
+	}
+	return h.due
+}
+
 func (h *history) note(err error, now time.Time) {
+	// Extra attempts count no lapses, or a check would look ten times less steady after each release.
+	regular := !now.Before(h.due)
+	h.last = now
 	if err == nil {
-		h.passed, h.failures, h.due = true, 0, now.Add(passingEvery)
+		if regular || h.failures > 0 {
+			h.due = now.Add(passingEvery)
+		}
+		h.passed, h.failures = true, 0
 		return
 	}
-	if h.failures == 0 {
+	if h.failures == 0 && regular {
 		h.lapses = append(h.lapses[max(0, len(h.lapses)-unsteadyFrom+1):], now)
 	}
 	if h.failures+1 >= outageFrom {
@@ -119,6 +137,17 @@ type Checker struct {
 
 	mu      sync.Mutex
 	history []*history
+	// hurryUntil is when the last Hurry ends. wake ends the pause of Run, and is nil until that has begun.
+	hurryUntil time.Time
+	wake       chan struct{}
+}
+
+// Hurry makes the checks run at their shorter period, for HurryLasts.
+func (c *Checker) Hurry() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hurryUntil = time.Now().Add(HurryLasts)
+	loop.Wake(c.wake)
 }
 
 // Name implements run.Component.
@@ -126,29 +155,41 @@ func (c *Checker) Name() string { return "trade-checks" }
 
 // Run implements run.Component.
 func (c *Checker) Run(ctx context.Context, ready func()) error {
+	wake := make(chan struct{}, 1)
+	c.mu.Lock()
+	c.wake = wake
+	c.mu.Unlock()
 	ready()
 	for {
 		var attempts sync.WaitGroup
-		due, declared := c.due(time.Now())
-		for _, h := range due {
+		for _, h := range c.due(time.Now()) {
 			attempts.Go(func() { c.attempt(ctx, h) })
 		}
 		attempts.Wait()
-		pause := failingEvery
-		if !declared {
-			pause = passingEvery / 2
-		}
-		if !retry.Sleep(ctx, pause) {
+		if !loop.WaitUntil(ctx, wake, time.After(c.pause(time.Now()))) {
 			return nil
 		}
 	}
 }
 
-func (c *Checker) due(now time.Time) (due []*history, declared bool) {
+func (c *Checker) due(now time.Time) []*history {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.follow()
-	return slices.DeleteFunc(slices.Clone(c.history), func(h *history) bool { return h.due.After(now) }), len(c.history) > 0
+	return slices.DeleteFunc(slices.Clone(c.history), func(h *history) bool { return h.next(now.Before(c.hurryUntil)).After(now) })
+}
+
+// pause returns how long Run may sleep. Run also has to notice changed settings.
+func (c *Checker) pause(now time.Time) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case len(c.history) == 0:
+		return passingEvery / 2
+	case now.Before(c.hurryUntil):
+		return time.Second / 10
+	}
+	return failingEvery
 }
 
 // follow starts a new history for each check that is new or changed. The caller holds mu.

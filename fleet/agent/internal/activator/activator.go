@@ -227,6 +227,7 @@ type pendingChange struct {
 	restored        *wire.App // the release from a backup, while no other is active
 	rejected        bool      // the change was rolled back because it stopped the trade
 	returns         bool      // to a release that was healthy here
+	reverts         bool      // to such a release that is older than the good one
 }
 
 func plannedApps(changes []pendingChange) []activation.App {
@@ -273,6 +274,7 @@ func (a *Activator) changes(ctx context.Context, assigned *wire.Desired, first m
 		}
 		// The site has kept the images of its good releases, and one node with a full disk must not hold up an undo.
 		c.returns = slices.ContainsFunc(t.Kept(), func(good wire.App) bool { return good.Key() == key })
+		c.reverts = c.returns && t.Search == nil && records.KeyOf(t.Good) != key
 		undo := app.Activation == wire.ActivateNow && c.returns
 		c.Staged = c.progress.Complete || undo
 		changes = append(changes, c)
@@ -295,6 +297,7 @@ type bundleFacts struct {
 
 	team                 string
 	guard, rollbackHooks bool
+	grants               []string // of a guard
 }
 
 // facts are empty for a bundle that cannot be read, which the worker reports after the activation.
@@ -315,6 +318,7 @@ func (a *Activator) facts(bundle wire.Digest) bundleFacts {
 		b.DependsOn, b.Progress, slices.ContainsFunc(secrets.Documents(b), secrets.IsEncrypted),
 		slices.ContainsFunc(b.Objects, isClusterVersion),
 		b.Team, guarded != nil, len(wire.HooksAt(b.Hooks, wire.PreRollback))+len(wire.HooksAt(b.Hooks, wire.PostRollback)) > 0,
+		team.Grants(guarded),
 	}
 	return a.bundles[bundle]
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/agent/activation"
+	"github.com/atollhq/atoll/fleet/internal/team"
 )
 
 // rollBack takes suspects back and puts them back, as the judge says. No window, hold or other operation delays that.
@@ -101,7 +102,7 @@ func (a *Activator) beginProbation(ctx context.Context, assigned *wire.Desired, 
 		facts := a.facts(cmp.Or(c.wanted, c.running))
 		p := probation.Change{
 			App: c.Name, Progress: facts.progress, Push: fmt.Sprintf("%s@%d", facts.team, a.arrivals[c.Name+c.key]),
-			Costly: facts.upgrades || a.facts(c.running).rollbackHooks, Guard: facts.guard,
+			Costly: facts.upgrades || a.facts(c.running).rollbackHooks, Guard: facts.guard, Returns: c.reverts,
 		}
 		if running, runs := active[c.Name]; runs {
 			p.Before = a.effective(ctx, running)
@@ -113,6 +114,9 @@ func (a *Activator) beginProbation(ctx context.Context, assigned *wire.Desired, 
 			p.Progress.Hold = false // a removal migrates no data
 		} else {
 			p.After = new(wanted[c.Name])
+		}
+		if team.Revokes(a.facts(c.running).grants, a.facts(c.wanted).grants) { // a person's decision, which stands
+			p.Progress.Hold = true
 		}
 		begun = append(begun, p)
 	}

@@ -21,12 +21,27 @@ func (s *state) judges(v view) bool {
 	return v.mayReopen || len(s.eligible(v)) > 0
 }
 
+// noteUndo finds out whether a change undoes or reverts a release. returns is Change.Returns.
+func (s *state) noteUndo(c *change, returns bool) {
+	undone, known := s.Undone[c.App]
+	switch {
+	case c.From == c.To, known && undone == c.To: // the second is a resume, which is judged like any push
+	case returns, slices.ContainsFunc(s.chain(c.App), func(earlier *change) bool { return earlier.From == c.To }):
+		if s.Undone == nil {
+			s.Undone = map[string]string{}
+		}
+		s.Undone[c.App], c.Undo, c.Progress.Hold = c.From, true, true
+	default:
+		delete(s.Undone, c.App)
+	}
+}
+
 // begin announces a change. c.From is the release that runs.
 func (s *state) begin(c *change, push string, v view) {
 	s.supersede(c, v)
 	chain := s.chain(c.App)
 	for i, earlier := range chain {
-		if earlier.From == c.To && (!earlier.Passed || !v.open) { // an undo, which no search may take back
+		if c.Undo && earlier.From == c.To && (!earlier.Passed || !v.open) { // as if the release had never come
 			s.drop(chain[i:]...)
 			return
 		}
@@ -73,6 +88,9 @@ func (s *state) overrule(p *suspect) {
 	if p.Standing == takenBack {
 		s.Search = &search{Reason: p.Reason, Confounded: true}
 	}
+	if p.Standing != running || !s.passed(p) {
+		s.dropAccusation()
+	}
 	if p.Standing != running {
 		s.move(p, running)
 	}
@@ -89,6 +107,7 @@ func (s *state) acquit(p *suspect) {
 
 // planDowntime ends all suspicion, since the outage that follows is intended.
 func (s *state) planDowntime() {
+	s.dropAccusation()
 	for _, p := range s.those(takenBack) {
 		p.Standing = unproven
 	}

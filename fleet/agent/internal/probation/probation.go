@@ -1,5 +1,5 @@
-// Package probation judges releases by the site's verdict. A site that stops trading takes recent pushes back one at a
-// time, and keeps only the rollback that helps.
+// Package probation judges releases by the site's verdict. A site that stops trading returns to the state that last
+// traded, and finds the guilty push by putting the others back while it sells. DESIGN.md describes the records.
 //
 // The activator announces each change here before it activates the change, and makes active what Assess returns. So a
 // rollback is the activation of earlier releases, which covers new and removed apps too, and needs no hub. The type
@@ -23,7 +23,7 @@ type Config struct {
 	KV       records.KV
 	Epoch    uint64
 	Times    blame.Times   // until the first Observation
-	Uptime   time.Duration // of this server
+	Uptime   time.Duration // of the machine
 	Facts    func(app string, removal bool) App
 	Restarts Restarts // may be nil
 	Log      *slog.Logger
@@ -38,6 +38,7 @@ type Judge struct {
 	mu        sync.Mutex
 	site      timeline
 	steppedAt time.Time
+	changedAt time.Time // when the judge last saw a release activated, or else the start of the term
 	store     *store
 	loaded    bool // store agrees with the datastore
 }
@@ -53,11 +54,13 @@ type Change struct {
 	Costly bool
 	// Guard is set for a team's bounds. Taking those back may give the team what the platform has revoked.
 	Guard bool
+	// Returns is set if After is a release that the site ran before Before.
+	Returns bool
 }
 
 // New returns a judge that has seen no verdict.
 func New(cfg Config) *Judge {
-	return &Judge{cfg: cfg, site: newTimeline(cfg.Times, cfg.Uptime, time.Now()), store: &store{}}
+	return &Judge{cfg: cfg, site: newTimeline(cfg.Times, cfg.Uptime, time.Now()), changedAt: time.Now(), store: &store{}}
 }
 
 // Observe takes the site's state, and reports whether Assess has something to decide.
@@ -123,17 +126,20 @@ func (j *Judge) Begin(ctx context.Context, changes []Change) error {
 			judged = false
 		}
 		var apps []string
+		j.changedAt = time.Now()
 		for _, c := range changes {
+			next := &change{
+				App: c.App, From: s.keep(c.Before), To: s.keep(c.After), Bundle: bundleOf(c.After), Progress: c.Progress,
+				Since: time.Now().UTC().Truncate(time.Second), Costly: c.Costly, Guard: c.Guard,
+			}
+			s.noteUndo(next, c.Returns)
 			if !judged {
 				s.retry(c.App)
 				s.drop(s.chain(c.App)...)
 				continue
 			}
 			apps = append(apps, c.App)
-			s.begin(&change{
-				App: c.App, From: s.keep(c.Before), To: s.keep(c.After), Bundle: bundleOf(c.After), Progress: c.Progress,
-				Since: time.Now().UTC().Truncate(time.Second), Costly: c.Costly, Guard: c.Guard,
-			}, c.Push, v)
+			s.begin(next, c.Push, v)
 		}
 		if len(apps) == 0 || j.cfg.Restarts == nil {
 			return
@@ -169,7 +175,7 @@ func (j *Judge) Assess(ctx context.Context, active, assigned map[string]wire.App
 			case key != "" && s.releases[key] == nil: // its record is damaged, and nil would remove the app
 				s.drop(s.chain(app)...)
 			default:
-				moves[app] = s.releases[key]
+				moves[app], j.changedAt = s.releases[key], time.Now()
 			}
 		}
 	})

@@ -36,7 +36,12 @@ func (s *shop) runs(name string, r release, seconds int) { s.push(name, r); s.li
 func (s *shop) good(name string, seconds int)            { s.runs(name, release{}, seconds) }
 func (s *shop) bad(name string, seconds int)             { s.runs(name, release{bad: true}, seconds) }
 func (s *shop) fails(seconds int)                        { s.outage(seconds); s.live(seconds) }
-func (s *shop) nodeDies()                                { s.fails(14); s.Down = []string{"n2"} }
+
+// nodeDies leaves the pods that long to start elsewhere. The verdict misses a server at once.
+func (s *shop) nodeDies(seconds int) {
+	s.Down, s.readyAt = []string{"n2"}, s.now+seconds
+	s.fails(seconds)
+}
 
 func TestOneSuspect(t *testing.T) {
 	const back, undecided = "till rolled back", "till undecided"
@@ -46,16 +51,19 @@ func TestOneSuspect(t *testing.T) {
 		{"closes the shop", "till0", undecided, func(s *shop) { s.bad("till", 30) }},
 		{"the rollback helps", "till0", back, func(s *shop) { s.bad("till", 72) }},
 		{"only the earlier Job helps", "till0 till1 till0 till1 till0", back, func(s *shop) { s.runs("till", release{spoils: true}, 360) }},
-		{"a short outage", "", "", func(s *shop) { s.good("till", 4); s.fails(20); s.live(40) }},
-		{"opens and closes by turns", "till0", undecided, func(s *shop) { s.good("till", 4); s.fails(20); s.live(10); s.fails(20) }},
+		{"a lapse", "", "", func(s *shop) { s.good("till", 4); s.fails(4); s.live(40) }},
+		{"a short outage outlasts the rollback", "till0 till1", "", func(s *shop) { s.good("till", 4); s.fails(20); s.live(400) }},
+		{"a short outage after some trade", "till0 till1", "", func(s *shop) { s.good("till", 24); s.fails(10); s.live(400) }},
+		{"a short outage in the bake", "", "", func(s *shop) { s.good("till", 44); s.fails(20); s.live(40) }},
+		{"opens and closes by turns", "till0", undecided, func(s *shop) { s.good("till", 44); s.fails(20); s.live(10); s.fails(20) }},
 		{"fails late, twice", "till0 till1 till0", back, func(s *shop) { s.runs("till", release{failsAfter: 200}, 600) }},
 		{"an outage after the deadline", "", "", func(s *shop) { s.good("till", 310); s.fails(600) }},
 		{"broken before", "", "", func(s *shop) { s.outage(900); s.live(60); s.good("till", 600) }},
-		{"a node dies at once", "", "", func(s *shop) { s.good("till", 0); s.nodeDies(); s.fails(90); s.live(40) }},
-		{"a node dies in the bake", "", "", func(s *shop) { s.good("till", 44); s.nodeDies(); s.fails(600) }},
-		{"bad beside a dead node", "till0", back, func(s *shop) { s.nodeDies(); s.live(40); s.bad("till", 72) }},
-		{"bad while a node dies", "till0", back, func(s *shop) { s.bad("till", 0); s.nodeDies(); s.live(250) }},
-		{"the leader dies", "", "", func(s *shop) { s.good("till", 0); s.elect(time.Hour); s.nodeDies(); s.fails(150); s.live(40) }},
+		{"a node dies at once", "", "", func(s *shop) { s.good("till", 0); s.nodeDies(90); s.live(40) }},
+		{"a node dies in the bake", "", "", func(s *shop) { s.good("till", 44); s.nodeDies(14); s.fails(600) }},
+		{"bad beside a dead node", "till0", back, func(s *shop) { s.nodeDies(14); s.live(40); s.bad("till", 72) }},
+		{"bad while a node dies", "till0", back, func(s *shop) { s.bad("till", 0); s.nodeDies(14); s.live(250) }},
+		{"the leader dies", "", "", func(s *shop) { s.good("till", 0); s.elect(time.Hour); s.nodeDies(150); s.live(40) }},
 		{"bad while the leader keeps changing", "till0", back, func(s *shop) {
 			s.bad("till", 0)
 			for range 2 {
@@ -103,7 +111,7 @@ func TestTheSiteDoubtsItsBlame(t *testing.T) {
 		}},
 		{"a person knows better", "till0", "", func(s *shop) {
 			s.good("till", 6)
-			s.fails(40)
+			s.fails(10)
 			s.live(60)
 			was, err := s.outcome(), s.judge.TryAgain(s.Context(), "till")
 			if was != "till rolled back" || err != nil {
@@ -116,11 +124,13 @@ func TestTheSiteDoubtsItsBlame(t *testing.T) {
 
 func TestSeveralSuspects(t *testing.T) {
 	const back = "till rolled back"
-	three := func(s *shop) { s.bad("till", 0); s.good("policy", 0); s.good("board", 130) }
+	three := func(s *shop) { s.bad("till", 0); s.good("policy", 0); s.good("board", 250) }
 	play(t, []story{
-		{"the worst guess", "board0 board1 policy0 policy1 till0", back, three},
-		{"the till is needed", "till0", back, func(s *shop) { s.apps["till"].role = probation.Needed; three(s) }},
-		{"two are bad", "board0 board1 till0 board0", "board rolled back, " + back, func(s *shop) { s.bad("till", 0); s.bad("board", 130) }},
+		{"the worst guess", "board0 policy0 till0 till1 till0 policy1 board1", back, func(s *shop) { three(s); s.live(400) }},
+		{"the till is needed", "board0 policy0 till0 policy1 board1", back, func(s *shop) { s.apps["till"].role = probation.Needed; three(s) }},
+		{"two are bad", "board0 till0 till1 till0 board1 board0", "board rolled back, " + back, func(s *shop) { s.bad("till", 0); s.bad("board", 200) }},
+		{"a second bad push keeps the first out", "till0 board0", "board rolled back, " + back, func(s *shop) { s.bad("till", 30); s.bad("board", 70) }},
+		{"a good push has migrated", "board0 till0 till1 board1 till0", back, func(s *shop) { s.bad("till", 0); s.runs("board", release{schema: 1}, 200) }},
 		{"signage is stuck", "till0", "board undecided, " + back, func(s *shop) { s.runs("board", release{startsIn: 3600}, 14); s.bad("till", 72) }},
 		{"a push in the outage is stuck", "till0", "board undecided, " + back, func(s *shop) {
 			s.bad("till", 16)
@@ -137,14 +147,64 @@ func TestSeveralSuspects(t *testing.T) {
 			s.good("board", 400)
 		}},
 		{"the release before had passed", "till1", back, func(s *shop) { s.good("till", 44); s.bad("till", 72) }},
-		{"the release before was bad too", "till1 till0", back, func(s *shop) { s.bad("till", 4); s.bad("till", 100) }},
+		{"the release before was bad too", "till0 till2 till0", back, func(s *shop) { s.bad("till", 4); s.bad("till", 130) }},
 		{"the second of two strands pods", "till1", back, func(s *shop) { s.good("till", 10); s.runs("till", release{strands: true}, 90) }},
 		{"a fix in the search", "till0", "", func(s *shop) {
 			s.runs("till", release{bad: true, schema: 1}, 60)
 			s.runs("till", release{schema: 1}, 50)
 		}},
-		{"an undo is not taken back", "", "", func(s *shop) { s.outage(300); s.bad("till", 14); s.assign("till", 0); s.live(200) }},
+		{"an undo is not taken back", "", "", func(s *shop) { s.outage(300); s.bad("till", 4); s.assign("till", 0); s.live(200) }},
 	})
+}
+
+func TestPeoplesDecisionsStand(t *testing.T) {
+	undone := func(s *shop, r release, after int) { s.runs("till", r, after); s.undo("till") }
+	play(t, []story{
+		{"the provider fails after an undo", "", "", func(s *shop) { undone(s, release{}, 60); s.live(16); s.fails(50); s.live(60) }},
+		{"and the undo came after the deadline", "", "", func(s *shop) { undone(s, release{}, 900); s.live(6); s.fails(50); s.live(60) }},
+		{"a resume is judged", "till0", "till rolled back", func(s *shop) {
+			undone(s, release{bad: true}, 4)
+			s.live(60)
+			s.assign("till", 1)
+			s.live(70)
+		}},
+		{"the undo closes the shop", "", "till degraded", func(s *shop) {
+			undone(s, release{schema: 1}, 60)
+			s.live(120)
+			if remedy := s.judge.Explain().Remedy; !strings.Contains(remedy, "undo or revert of till") || !strings.Contains(remedy, "resume") {
+				s.Errorf("the remedy is %q", remedy)
+			}
+		}},
+	})
+}
+
+func TestEvidenceEndsAWait(t *testing.T) {
+	for name, row := range map[string]struct {
+		fault func(*shop)
+		own   int // seconds for which the fault alone would close the shop
+	}{
+		"a restart of atoll": {func(s *shop) { s.elect(time.Hour) }, 0},
+		"a dead node":        {func(s *shop) { s.nodeDies(18) }, 18},
+		"a power cut":        {func(s *shop) { s.boot(28) }, 28},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newShop(t)
+				s.good("board", 0)
+				s.bad("till", 4)
+				row.fault(s)
+				s.live(2)
+				const waits = "suspects the last change of board, till, and waits for pods and volumes after a restart or a fault, until 00:0"
+				if remedy := s.judge.Explain().Remedy; !strings.Contains(remedy, waits) {
+					t.Errorf("the remedy is %q", remedy)
+				}
+				s.live(200)
+				if s.closed > row.own+20 || s.outcome() != "till rolled back" {
+					t.Errorf("closed for %d s, with the outcome %q", s.closed, s.outcome())
+				}
+			})
+		})
+	}
 }
 
 // An upgrade, and the rollback of one, hand the records from one version to the other.

@@ -11,11 +11,6 @@ import (
 const (
 	// repeats is how often a search that has found nothing is repeated.
 	repeats = 5
-	// aloneFirst is how many suspects are tried alone before those that have not passed, and then all, are tried
-	// together. A window can activate dozens.
-	aloneFirst = 3
-	// maxReturns bounds how often a trading site risks another outage for one suspect.
-	maxReturns = 2
 	// jobsRound is the round after which rollbacks run Jobs, for one rest. A Job may be a migration, so this is the last
 	// resort, and a short outage of a provider does not get that far.
 	jobsRound = 1
@@ -29,11 +24,12 @@ type search struct {
 	Tried []string `json:"tried,omitempty"`
 	// Resting is set between two rounds and after the last.
 	Resting bool `json:"resting,omitempty"`
-	// Confounded is set if a push or an app's own rollback may be what reopens the site.
+	// Confounded is set if a push, an app's own rollback or the end of a fault may be what reopens the site.
 	Confounded bool `json:"confounded,omitempty"`
 
 	starting, closed, open time.Duration // in the present experiment
 	rested                 time.Duration // in this round
+	reopened               bool          // in the present experiment, if only briefly
 }
 
 func (r *search) exhausted() bool { return r.Resting && r.Round >= repeats }
@@ -48,10 +44,14 @@ func (r *search) patience(v view) time.Duration { return v.times.Outage * time.D
 
 func (s *state) continueSearch(v view) {
 	r := s.Search
-	justStarted := func(p *suspect) bool { return p.Fix && !p.moved && !s.starting(p, v) && p.closed < v.times.Outage/2 }
-	if r.open < v.times.Outage/2 && slices.ContainsFunc(s.those(running), justStarted) {
+	justStarted := func(p *suspect) bool {
+		return !p.moved && !s.passed(p) && !s.starting(p, v) && p.settled < v.times.Effect
+	}
+	justReopened := v.open && !r.reopened
+	if (justReopened && slices.ContainsFunc(s.those(running), justStarted)) || (v.stopped && v.recovering) {
 		r.Confounded = true
 	}
+	r.reopened = r.reopened || v.open
 	starting := slices.ContainsFunc(s.Suspects, func(p *suspect) bool { return p.moved && s.starting(p, v) })
 	switch {
 	case starting && r.starting < v.times.Recovery:
@@ -69,9 +69,16 @@ func (s *state) continueSearch(v view) {
 			r.rested += v.elapsed
 		}
 	}
+	first := s.firstMove(v)
+	joins := v.stopped && !r.Resting && !s.tried(first) &&
+		slices.ContainsFunc(first, func(p *suspect) bool { return p.Standing == running && !p.moved && s.overdue(p, v) })
 	switch {
 	case v.proven && r.open >= v.times.Proof:
 		s.conclude(v)
+	case joins && r.reopened: // another push has closed the site again, and gets a search of its own
+		s.conclude(v)
+	case joins: // its pods were still starting at the first move
+		s.takeBack(first)
 	case !v.stopped || r.closed < r.patience(v) || r.exhausted():
 	case r.Resting && r.rested >= r.pause(v):
 		r.Round, r.Tried, r.rested = r.Round+1, nil, 0
@@ -91,7 +98,7 @@ func (s *state) nextExperiment(v view) {
 		r.Tried = append(r.Tried, s.fingerprint(s.those(takenBack)))
 	}
 	candidates := s.candidates(v)
-	for _, out := range s.experiments(candidates) {
+	for _, out := range s.experiments(candidates, v) {
 		if !s.tried(out) {
 			r.Resting = false
 			s.takeBack(out)
@@ -107,16 +114,20 @@ func (s *state) nextExperiment(v view) {
 	}
 }
 
-// experiments lists the sets of suspects to take back, in order. The first is empty: the assigned state.
-func (s *state) experiments(candidates []*suspect) [][]*suspect {
+// firstMove lists the suspects without which the site is in the state that last traded.
+func (s *state) firstMove(v view) []*suspect { return filter(s.candidates(v), s.fresh) }
+
+// experiments lists the sets of suspects to take back, in order. The first is empty: the assigned state. The state that
+// last traded fails if a good push has migrated data, or if a passed suspect is at fault. So each is also tried alone.
+func (s *state) experiments(candidates []*suspect, v view) [][]*suspect {
 	candidates = filter(candidates, func(p *suspect) bool {
 		return s.Search.Round == 0 || !s.passed(p) || !s.has(p, func(c *change) bool { return c.Costly })
 	})
-	all := [][]*suspect{nil}
+	all := [][]*suspect{nil, s.firstMove(v)}
 	for _, p := range candidates {
 		all = append(all, []*suspect{p})
 	}
-	return slices.Insert(all, min(len(all), 1+aloneFirst), filter(candidates, func(p *suspect) bool { return !s.passed(p) }), candidates)
+	return append(all, candidates)
 }
 
 func (s *state) tried(out []*suspect) bool {
@@ -137,7 +148,7 @@ func (s *state) fingerprint(out []*suspect) string {
 // takeBack makes out the only suspects that are taken back.
 func (s *state) takeBack(out []*suspect) {
 	r := s.Search
-	r.starting, r.closed, r.open, r.Confounded = 0, 0, 0, false
+	r.starting, r.closed, r.open, r.reopened, r.Confounded = 0, 0, 0, false, false
 	for _, p := range s.those(running, takenBack) {
 		to := running
 		if slices.Contains(out, p) && s.has(p, func(c *change) bool { return !c.Progress.Hold }) {
@@ -147,31 +158,4 @@ func (s *state) takeBack(out []*suspect) {
 			s.move(p, to)
 		}
 	}
-}
-
-// conclude ends the search at a site that trades again.
-func (s *state) conclude(v view) {
-	out := s.those(takenBack)
-	guilty := filter(out, func(p *suspect) bool { return p.Returns >= maxReturns || s.shownGuilty(p, out, v) })
-	for _, p := range out {
-		p.Standing = unproven
-	}
-	s.Search = nil
-	for _, p := range guilty {
-		s.dropThrough(filter(s.changesOf(p), func(c *change) bool { return c.Progress.Hold })...) // the site trades with these
-		s.fail(p)
-	}
-}
-
-// shownGuilty reports whether two events point at a suspect. One can be chance, as when a payment provider fails for
-// a minute. The site has reopened without the suspect; the other event is that the site closed right after the push,
-// or has reopened without the suspect before.
-func (s *state) shownGuilty(p *suspect, out []*suspect, v view) bool {
-	// While a rollback is stuck, the pods of the suspect itself may be what serves.
-	stuck := s.has(p, func(c *change) bool { return !c.Progress.Hold && v.apps[c.App].Phase < Started })
-	others := filter(out, func(other *suspect) bool { return other != p })
-	if stuck || s.Search.Confounded || !s.tried(others) {
-		return false
-	}
-	return p.Returns > 0 || (!p.Fix && !s.passed(p) && !s.Search.Resting)
 }

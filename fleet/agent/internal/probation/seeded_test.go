@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -48,11 +49,18 @@ func TestSeededShops(t *testing.T) {
 func (s *shop) busyHour(r *rand.Rand, calm bool) (pushes []pushed) {
 	s.apps["till"].role = probation.Role(r.IntN(2))
 	for range 3 + r.IntN(10) {
-		switch event := r.IntN(10); {
-		case event < 6 || calm:
-			name := []string{"board", "policy", "till"}[r.IntN(3)]
-			a := s.apps[name]
+		name := []string{"board", "policy", "till"}[r.IntN(3)]
+		a := s.apps[name]
+		switch event := r.IntN(12); {
+		case event >= 10 && len(a.earlier) > 0 && !calm:
+			s.undo(name)
+			s.live(tick)                                                                     // the site gets the undo apart from the next push
+			pushes = slices.DeleteFunc(pushes, func(p pushed) bool { return p.app == name }) // no way leads back past an undo
+		case event < 6 || event >= 10 || calm:
 			p, trades := pushed{name, a.active, s.traded}, s.failing == 0
+			if !trades && s.judge.Explain().Search == "" { // a repair, from which no way leads back
+				pushes = slices.DeleteFunc(pushes, func(p pushed) bool { return p.app == name })
+			}
 			activated := s.push(name, nextRelease(r, a.releases[a.assigned], calm))
 			if activated && trades {
 				pushes = append(pushes, p)
@@ -125,4 +133,57 @@ func (s *shop) checkTrades(pushes []pushed) {
 		}
 	}
 	s.Log("ends closed")
+}
+
+// One check in twenty fails, and each till takes up to a minute to start and fails its first two seconds of sales.
+func TestGoodPushesWithAFlakyCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, r := newShop(t), rand.New(rand.NewPCG(1, 89))
+		s.flaky = func() bool { return r.IntN(20) == 0 }
+		for range 200 {
+			startsIn := 4 + r.IntN(60)
+			s.push("till", release{startsIn: startsIn})
+			for second := range startsIn + 90 {
+				if second == startsIn {
+					s.outage(2)
+				}
+				s.step(1)
+			}
+		}
+		if len(s.moves) > 0 {
+			t.Errorf("the site has activated %v", s.moves)
+		}
+	})
+}
+
+// The bad push comes at every place, and belongs to an app that the site does not know to be needed.
+func TestTimeClosedDoesNotGrowWithThePushes(t *testing.T) {
+	closed := func(t *testing.T, pushes, bad int) (seconds int) {
+		synctest.Test(t, func(t *testing.T) {
+			s := newShop(t)
+			for i := range pushes {
+				s.apps[fmt.Sprint("app", i)] = &app{releases: []release{{}}}
+			}
+			for i := range pushes {
+				s.runs(fmt.Sprint("app", i), release{bad: i == bad}, 2*(i%2))
+			}
+			s.live(900)
+			if want := fmt.Sprintf("app%d rolled back", bad); s.outcome() != want {
+				t.Errorf("the outcome is %q, want %q", s.outcome(), want)
+			}
+			seconds = s.closed
+		})
+		return seconds
+	}
+	alone := closed(t, 1, 0)
+	for _, pushes := range []int{3, 10} {
+		for bad := range pushes {
+			t.Run(fmt.Sprint(bad+1, " of ", pushes), func(t *testing.T) {
+				seconds := closed(t, pushes, bad)
+				if 2*seconds > 5*alone {
+					t.Errorf("closed for %d s, and for %d s by that push alone", seconds, alone)
+				}
+			})
+		}
+	}
 }

@@ -36,7 +36,9 @@ type app struct {
 	serving, schema  int
 	activatedAt      int
 	spoiled          bool
-	withdrawn        bool // by the worker, until the next activation
+	withdrawn        bool  // by the worker, until the next activation
+	earlier          []int // the versions that an undo leads back to, the oldest first
+	undone           []int
 }
 
 // shop plays the activator, the worker and the trade check in fake time. Each app has another owner.
@@ -49,6 +51,9 @@ type shop struct {
 
 	now, failing   int // failing is how long no sale has worked
 	outsideUntil   int
+	readyAt        int // when the pods are ready again after a boot or a node's death
+	unnoticed      int // how long the checks have failed
+	flaky          func() bool
 	cause          string
 	closed, traded int
 	moves          []string
@@ -82,7 +87,7 @@ func (s *shop) boot(closedFor int) {
 	s.tell("boot")
 	s.kv.Writes = -1
 	s.elect(0)
-	s.outsideUntil, s.failing = max(s.outsideUntil, s.now+closedFor), 60
+	s.outsideUntil, s.readyAt, s.failing, s.unnoticed = max(s.outsideUntil, s.now+closedFor), s.now+closedFor, 60, 60
 }
 
 func (s *shop) elect(uptime time.Duration) {
@@ -124,13 +129,32 @@ func version(name string, n int) *wire.App {
 func (s *shop) push(name string, r release) bool {
 	a := s.apps[name]
 	a.releases = append(a.releases, r)
-	return s.assign(name, len(a.releases)-1)
+	was := a.assigned
+	if !s.assign(name, len(a.releases)-1) {
+		return false
+	}
+	a.earlier = append(a.earlier, was)
+	return true
+}
+
+// undo is a person's undo or revert of an app's last push.
+func (s *shop) undo(name string) {
+	a := s.apps[name]
+	was, n := a.assigned, a.earlier[len(a.earlier)-1]
+	s.tell("undo %s%d", name, was)
+	if a.active == n {
+		a.assigned = n
+	} else if !s.assign(name, n) {
+		return
+	}
+	a.earlier, a.undone = a.earlier[:len(a.earlier)-1], append(a.undone, was)
 }
 
 func (s *shop) assign(name string, n int) bool {
 	a := s.apps[name]
 	err := s.judge.Begin(s.Context(), []probation.Change{{
 		App: name, Before: version(name, a.active), After: version(name, n), Push: fmt.Sprint(name, n), Progress: a.releases[n].progress,
+		Returns: n < a.active,
 	}})
 	if err != nil {
 		s.boot(40)
@@ -138,6 +162,7 @@ func (s *shop) assign(name string, n int) bool {
 	}
 	s.tell("push %s%d %+v", name, n, a.releases[n])
 	a.assigned, a.active, a.activatedAt = n, n, s.now
+	a.undone = slices.DeleteFunc(a.undone, func(undone int) bool { return undone == n })
 	return true
 }
 
@@ -181,9 +206,18 @@ func (s *shop) step(seconds int) {
 	} else {
 		s.failing, s.closed = s.failing+seconds, s.closed+seconds
 	}
+	s.unnoticed += seconds
+	if s.failing == 0 && (s.flaky == nil || !s.flaky()) {
+		s.unnoticed = 0
+	}
+	noticesAfter := 8
+	if s.judge.Urgent() || s.Trade.State == wire.CannotTrade {
+		noticesAfter = 2
+	}
+	s.Ready = s.now > s.readyAt && s.cause == "CheckFailed"
 	was := s.Trade.State
 	s.Trade = wire.Trade{State: wire.CannotTrade, Cause: s.cause}
-	if s.failing < 8 { // the check takes that long to notice
+	if s.unnoticed < noticesAfter {
 		s.Trade, s.traded = wire.Trade{State: wire.CanTrade}, s.traded+seconds
 	}
 	if was != s.Trade.State {
@@ -202,6 +236,9 @@ func (s *shop) step(seconds int) {
 		s.apps[name].active, s.apps[name].activatedAt, s.apps[name].withdrawn = int(moves[name].Size), s.now, false
 		s.moves, s.movedAt = append(s.moves, string(moves[name].Bundle)), s.now
 		s.tell("activate %s", moves[name].Bundle)
+		if slices.Contains(s.apps[name].undone, s.apps[name].active) {
+			s.Errorf("%s was undone", moves[name].Bundle)
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.apps)) {
 		a := s.apps[name]

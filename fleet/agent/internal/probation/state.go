@@ -14,6 +14,8 @@ type state struct {
 	// Changes are in the order of their activation. A change of an app begins where the app's previous one ends.
 	Changes []*change `json:"changes"`
 	Search  *search   `json:"search,omitempty"`
+	// Undone has, by app, the key of the release that a person has undone last. A return to that release is no undo.
+	Undone map[string]string `json:"undone,omitempty"`
 }
 
 type standing string
@@ -22,7 +24,7 @@ const (
 	running standing = "running"
 	// takenBack suspects are out for an experiment, or between two searches.
 	takenBack standing = "takenBack"
-	// unproven suspects were out when the site reopened, which may have been chance. They are put back one by one.
+	// unproven suspects were out when the site reopened. They are put back one by one while the site trades.
 	unproven standing = "unproven"
 	failed   standing = "failed"
 )
@@ -38,9 +40,12 @@ type suspect struct {
 	Returns int  `json:"returns,omitempty"` // how often the suspect was unproven, and put back
 	// RunsJobs is records.Probation.RunsJobs. It outlasts a search that has reopened the site, so the next one is short.
 	RunsJobs bool `json:"runsJobs,omitempty"`
+	// Accused marks the unproven suspect that explains the outage if all others pass. It is then not tried again.
+	Accused bool `json:"accused,omitempty"`
 
-	closed time.Duration // of outage that nothing excuses
-	moved  bool          // by the present search, so its starting pods are the search's own doing
+	closed  time.Duration // of outage that nothing excuses
+	settled time.Duration // since the suspect has taken its full effect
+	moved   bool          // by the present search, so its starting pods are the search's own doing
 }
 
 // change is the step of one app from one release to the next. The empty key stands for the app's absence.
@@ -54,6 +59,8 @@ type change struct {
 	Since    time.Time     `json:"since"`
 	Costly   bool          `json:"costly,omitempty"`
 	Guard    bool          `json:"guard,omitempty"`
+	// Undo marks a person's return to an earlier release. Progress.Hold is set with it, which 0.5 understands too.
+	Undo bool `json:"undo,omitempty"`
 	// Activated is unset while the change is only announced: the power may fail before the activation.
 	Activated bool `json:"activated,omitempty"`
 	Passed    bool `json:"passed,omitempty"`
@@ -81,6 +88,13 @@ func (s *state) has(p *suspect, is func(*change) bool) bool {
 }
 
 func (s *state) passed(p *suspect) bool { return !s.has(p, func(c *change) bool { return !c.Passed }) }
+
+// fresh reports whether a suspect goes back in the first move. A change that is costly or dangerous to take back waits
+// for an experiment of its own.
+func (s *state) fresh(p *suspect) bool {
+	movable := s.has(p, func(c *change) bool { return !c.Progress.Hold })
+	return movable && !s.passed(p) && !s.has(p, func(c *change) bool { return c.Costly || c.Guard })
+}
 
 func (s *state) those(standings ...standing) []*suspect {
 	return filter(s.Suspects, func(p *suspect) bool { return slices.Contains(standings, p.Standing) })
@@ -126,6 +140,11 @@ func (s *state) targets() map[string]string {
 
 // drop forgets changes, and the suspects and the search that are empty without them.
 func (s *state) drop(changes ...*change) {
+	for _, c := range s.Changes {
+		if slices.Contains(changes, c) && (!c.Passed || s.suspectOf(c).Standing != running) {
+			s.dropAccusation()
+		}
+	}
 	s.Changes = filter(s.Changes, func(c *change) bool { return !slices.Contains(changes, c) })
 	s.Suspects = filter(s.Suspects, func(p *suspect) bool { return len(s.changesOf(p)) > 0 })
 	if len(s.those(running, takenBack)) == 0 {
@@ -158,6 +177,7 @@ func (s *state) add(c *change, like suspect) {
 // fail rolls a suspect back for good. Later releases of its apps build on it, and fail with it.
 func (s *state) fail(p *suspect) {
 	p.Standing = failed
+	s.dropAccusation()
 	for _, c := range s.changesOf(p) {
 		chain := s.chain(c.App)
 		at, last := slices.Index(chain, c), chain[len(chain)-1]

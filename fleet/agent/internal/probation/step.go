@@ -21,6 +21,10 @@ func (s *state) step(v view) {
 	s.noteWithdrawn(v)
 	interrupted := s.interrupted(v)
 	for _, p := range s.Suspects {
+		p.settled += v.elapsed
+		if s.starting(p, v) {
+			p.settled = 0
+		}
 		switch {
 		// Short recoveries do not reset the sum, or a release that opens and closes the shop by turns would stay.
 		case v.recovering, v.proven, interrupted, s.starting(p, v):
@@ -84,31 +88,7 @@ func (s *state) watch(v view) {
 			s.drop(c)
 		}
 	}
-	// One at a time, so that the next outage has one explanation. A suspect that never starts holds up no other.
-	busy := slices.ContainsFunc(s.those(running), func(p *suspect) bool {
-		return p.Returns > 0 && s.has(p, func(c *change) bool { return !c.Passed && (c.started || v.apps[c.App].Phase == Starting) })
-	})
-	waiting := s.ranked(s.those(unproven), v)
-	if len(waiting) == 0 || busy || !v.proven || v.recovering {
-		return
-	}
-	s.giveChance(waiting[len(waiting)-1])
-}
-
-// giveChance puts an unproven suspect back, with those that share an app: the release between two may be one that
-// its owner has corrected since.
-func (s *state) giveChance(p *suspect) {
-	if p.Standing != unproven {
-		return
-	}
-	p.Returns++
-	s.move(p, running)
-	for _, c := range s.changesOf(p) {
-		c.Passed, c.watched = false, 0
-		for _, other := range s.chain(c.App) {
-			s.giveChance(s.suspectOf(other))
-		}
-	}
+	s.tryNext(v)
 }
 
 // move takes a suspect back or puts it back. What the site has traded so far proves nothing about the result.
@@ -167,9 +147,19 @@ func (s *state) ranked(suspects []*suspect, v view) []*suspect {
 	})
 }
 
+// overdue reports whether the site has been closed with a suspect for too long. The site has traded with a passed
+// suspect, so a short outage more likely has another cause. A fix may have to wait for the restart of a crashed pod.
+func (s *state) overdue(p *suspect, v view) bool {
+	if s.fresh(p) && !p.Fix {
+		return p.closed >= v.times.Confirm
+	}
+	return p.closed >= v.times.Outage
+}
+
 func (s *state) beginSearch(v view) {
 	candidates := s.candidates(v)
-	if len(candidates) == 0 || candidates[0].closed < v.times.Outage {
+	freshAndOverdue := slices.ContainsFunc(s.firstMove(v), func(p *suspect) bool { return !p.Fix && s.overdue(p, v) })
+	if len(candidates) == 0 || (!freshAndOverdue && !s.overdue(candidates[0], v)) {
 		return
 	}
 	s.Search = &search{Reason: blame.FailurePrefix + shorten(v.text)}

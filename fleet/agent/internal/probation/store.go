@@ -198,7 +198,7 @@ func (s *store) saveProbations(ctx context.Context) error {
 
 func (s *store) saveState(ctx context.Context) error {
 	data, err := suspectsFormat.Marshal(storedState{s.state, s.epoch})
-	if err != nil || bytes.Equal(data, s.data) || (s.data == nil && len(s.Changes) == 0) {
+	if err != nil || bytes.Equal(data, s.data) || (s.data == nil && len(s.Changes)+len(s.Undone) == 0) {
 		return err
 	}
 	written, err := s.kv.Put(ctx, keySuspects, data, s.revision)

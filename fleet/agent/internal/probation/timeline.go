@@ -14,6 +14,8 @@ type Observation struct {
 	Times blame.Times
 	// Down names the nodes that are not ready and the apps that were stopped by hand, in a stable order.
 	Down []string
+	// Ready is set while no pod or volume is on its way, so that waiting would not reopen the site.
+	Ready bool
 	// Disturbed is set while an operation stops nodes or apps on purpose.
 	Disturbed bool
 }
@@ -26,6 +28,8 @@ type timeline struct {
 	since time.Time
 	// accidentAt is when something other than a release last hit the site; zero once the site has recovered.
 	accidentAt time.Time
+	// unreadyAt is when the site was last seen waiting for a pod or a volume.
+	unreadyAt time.Time
 	// tolerated is Down as it was when the site last traded steadily.
 	tolerated []string
 }
@@ -35,7 +39,7 @@ type timeline struct {
 // recovery each time would keep a bad release for ever.
 func newTimeline(times blame.Times, uptime time.Duration, now time.Time) timeline {
 	accidentAt := now.Add(-min(uptime, max(times.Recovery-times.Proof, 0)))
-	return timeline{last: Observation{Times: times}, at: now, since: now, accidentAt: accidentAt}
+	return timeline{last: Observation{Times: times}, at: now, since: now, accidentAt: accidentAt, unreadyAt: now}
 }
 
 // open includes a site without apps: removing the last app is nobody's mistake, and waiting would change nothing.
@@ -51,9 +55,15 @@ func (t *timeline) observe(o Observation, now time.Time) {
 	}
 	stopped := o.Trade.State == wire.CannotTrade
 	fault := stopped && o.Trade.Cause != was.Trade.Cause && !blame.PointsAtRelease(o.Trade.Cause)
+	if !o.Ready {
+		t.unreadyAt = now
+	}
+	recovered := stopped && min(now.Sub(t.unreadyAt), now.Sub(t.accidentAt)) >= o.Times.Effect
 	switch {
 	case o.Disturbed, fault, !slices.Equal(o.Down, was.Down):
 		t.accidentAt = now
+	case recovered:
+		t.accidentAt = time.Time{}
 	case t.provenSince(t.accidentAt), now.Sub(t.accidentAt) >= o.Times.Recovery, o.Trade.Cause == wire.CauseNoApps:
 		t.accidentAt = time.Time{}
 	}

@@ -94,6 +94,9 @@ func (t *Trial) StartsRestored(key string) bool {
 
 // ReturnTo makes an earlier release the good one without a trial. good is nil if the app had none.
 func (t *Trial) ReturnTo(good *wire.App) {
+	if KeyOf(t.Good) != KeyOf(good) { // Previous is no longer older than the good release
+		t.Previous = nil
+	}
 	t.Good, t.Before, t.Fallback, t.Search, t.Trying, t.Bad, t.Reason = good, nil, nil, nil, "", "", ""
 }
 

@@ -19,6 +19,7 @@ type Probation struct {
 	Failure        string // empty while undecided
 	RolledBack     bool
 	Tentative      bool // the site may still put the change back
+	Unproven       bool // the site has reopened without the change, which waits to be put back
 	Returned       bool // the site has put the change back after it had reopened without
 	Unexplained    bool // the site is closed, and no rollback has helped
 }
@@ -75,6 +76,8 @@ func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 		st.State, st.Text = wire.StateDegraded, failure(statustext.NotRolledBack, "")
 	case p.Tentative && p.Unexplained:
 		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, unexplained)
+	case p.Tentative && p.Unproven:
+		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "the site puts the suspects back one at a time")
 	case p.Tentative:
 		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "the site tests whether that helps")
 	case runs(p.Before): // the worker's text lists what was kept

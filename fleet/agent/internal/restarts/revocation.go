@@ -2,7 +2,6 @@ package restarts
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
@@ -11,27 +10,15 @@ import (
 
 // grants lists what a guard gives to its team. For an app that a team owns, it lists that team's namespaces, because
 // the app is removed with them.
-func (m *Monitor) grants(app, owner string) (all []string) {
+func (m *Monitor) grants(app, owner string) []string {
 	if owner != "" {
 		app = team.GuardApp(owner)
 	}
 	t, _ := team.Guarded(m.bundle(app).Objects...) // the guard's own status has the error
-	if t == nil {
-		return nil
+	if t != nil && owner != "" {
+		t.Spec.Hosts, t.Spec.Ports = nil, nil
 	}
-	for _, namespace := range t.Spec.Namespaces {
-		all = append(all, "namespace "+namespace)
-	}
-	if owner != "" {
-		return all
-	}
-	for _, host := range t.Spec.Hosts {
-		all = append(all, "host "+host)
-	}
-	for _, port := range t.Spec.Ports {
-		all = append(all, fmt.Sprint("port ", port))
-	}
-	return all
+	return team.Grants(t)
 }
 
 // revokes reports whether the app's push takes a namespace, a host or a port from a team. A rollback covers the whole
@@ -52,8 +39,7 @@ func (m *Monitor) revokes(ctx context.Context, app string, before *baseline) (bo
 		if b == nil || b.Team != before.Team || (!samePush && !b.At.Equal(before.At)) {
 			continue
 		}
-		now := m.grants(p.App, b.Team)
-		if slices.ContainsFunc(b.Grants, func(grant string) bool { return !slices.Contains(now, grant) }) {
+		if team.Revokes(b.Grants, m.grants(p.App, b.Team)) {
 			return true, nil
 		}
 	}

@@ -24,6 +24,25 @@ func (s *Service) CheckTimeout() (longest time.Duration) {
 	return longest
 }
 
+// Hurry makes the checks run at their shorter period for a few seconds. The other servers learn of that with the next
+// verdict.
+func (s *Service) Hurry() {
+	m := s.site.Load()
+	if m != nil {
+		m.checker.Hurry()
+		m.hurriedAt.Store(new(time.Now()))
+	}
+}
+
+// peerPath returns what to ask the other servers. One of an older release ignores the query.
+func (m *member) peerPath() string {
+	at := m.hurriedAt.Load()
+	if at != nil && time.Since(*at) < trade.HurryLasts {
+		return PeerPath + "?" + hurryQuery
+	}
+	return PeerPath
+}
+
 // checks returns those of the site's settings, of which every node keeps a copy.
 func (m *member) checks() (all []trade.Check) {
 	accepted := m.Settings().Accepted
@@ -39,6 +58,7 @@ func (m *member) checks() (all []trade.Check) {
 		}
 		all = append(all, trade.Check{
 			Name: c.Name, URL: c.URL(), Method: c.HTTPMethod(), Header: header, Body: c.Body, Status: c.Status, Contains: c.Contains, Timeout: c.Timeout(),
+			Hurried: c.PeriodAfterChange(),
 		})
 	}
 	return all

@@ -27,15 +27,21 @@ import (
 // PeerPath is where a server tells the others how the checks are doing from there.
 const PeerPath = "/v1-atoll/trade-checks"
 
+// hurryQuery asks a server to hurry its checks.
+const hurryQuery = "hurry"
+
 // peerAnswer crosses releases: add fields, and never change what one means.
 type peerAnswer struct {
 	Checks []trade.Result `json:"checks"`
 }
 
 // ServeHTTP answers at PeerPath.
-func (s *Service) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var answer peerAnswer
 	if m := s.site.Load(); m != nil {
+		if r.URL.Query().Has(hurryQuery) {
+			m.checker.Hurry()
+		}
 		answer.Checks = m.checker.Results()
 		m.recordGrowth() // a follower may make no verdict of its own before it is the last survivor
 	}
@@ -110,7 +116,7 @@ func (m *member) askMembers(ctx context.Context) ([]trade.Server, [][]trade.Resu
 			continue
 		}
 		asking.Go(func() {
-			checks, answers := m.ask(ctx, formation.PathOn(formation.BoxOf(peer.PeerURLs), PeerPath))
+			checks, answers := m.ask(ctx, formation.PathOn(formation.BoxOf(peer.PeerURLs), m.peerPath()))
 			mu.Lock()
 			defer mu.Unlock()
 			// A replacement and the dead server whose name it has taken are both members for a moment.

@@ -94,7 +94,8 @@ type member struct {
 	siteCA  atomic.Pointer[[]byte]
 	synced  []func() bool
 
-	expiring expiring
+	expiring  expiring
+	hurriedAt atomic.Pointer[time.Time] // by this server's own agent
 }
 
 // Join returns the component that runs the checks. It must be called before the informers start.
