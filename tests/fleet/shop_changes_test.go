@@ -72,7 +72,13 @@ func (s *shop) revertApp(c appChange) {
 	s.t.Helper()
 	c.work.git("revert", "--no-commit", "HEAD")
 	s.pushApp(c.work, c.app, nil)
-	s.awaitApp(c.app, wire.StateHealthy, "")
+	eventually(s.t, 4*time.Minute, c.app+" being healthy or, if it was new, gone", func() error {
+		a, listed := s.appsAtHub()[c.app]
+		if listed && !a.is(wire.StateHealthy) {
+			return errors.New(a.String())
+		}
+		return nil
+	})
 }
 
 // awaitApp waits for a state of the app's assigned release. An unwanted rollback is final, and so fails at once.
