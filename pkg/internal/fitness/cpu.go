@@ -2,7 +2,7 @@ package fitness
 
 import (
 	"context"
-	"sync/atomic"
+	"runtime"
 	"time"
 )
 
@@ -14,18 +14,17 @@ const (
 	busyAfterStart = 45 * time.Second
 )
 
-// computed keeps the compiler from dropping the computation.
-var computed atomic.Uint64
-
 // Compute is the real Config.Compute. Each step needs the one before, and none needs memory or a special instruction,
 // so the time depends only on the clock rate and on the share of a core that atoll gets. The kernel's pressure figures
 // would not do: a pod that reaches its own CPU limit raises them as much as a throttled machine does.
 func Compute(context.Context) {
-	x := computed.Load()
+	x := uint64(1)
 	for range computeSteps {
 		x = x*x + 0x9e3779b97f4a7c15
 	}
-	computed.Store(x)
+	if x == 0 { // uses the result, or the compiler would drop the computation
+		runtime.Gosched()
+	}
 }
 
 // cpuCheck finds a CPU on which the pods get nothing done while atoll, which outranks them, still answers in time.
