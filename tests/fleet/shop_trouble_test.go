@@ -22,7 +22,7 @@ const ownersTaint = "example.com/small"
 
 // TestShopCommonTrouble shows that a server is unfit only when it is worse than its peers, and has work to give up.
 func TestShopCommonTrouble(t *testing.T) {
-	tier.Full(t, 12*time.Minute)
+	tier.Full(t, 15*time.Minute)
 	usual := map[bool]string{false: "2m", true: "1h"}[tier.Long()]
 	length, err := time.ParseDuration(cmp.Or(os.Getenv("ATOLL_TROUBLE_FOR"), usual))
 	if err != nil || length <= 0 {
@@ -38,6 +38,7 @@ func TestShopCommonTrouble(t *testing.T) {
 		{name: "loss", begin: (*shop).loseFramesEverywhere},
 		{name: "busy-cpus", begin: (*shop).keepCPUsBusy},
 		{name: "slow-disks", begin: (*shop).slowAllDisks},
+		{name: "together", begin: (*shop).troubleInAllWays},
 		{name: "small-server", begin: (*shop).shrinkLeader, drains: true}, // last, because the owner's taint stays
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -129,6 +130,12 @@ func (s *shop) slowAllDisks() (end func() error) {
 	}
 	noError(s.t, setAll(lab.DriveFault{Flush: time.Second}))
 	return func() error { return setAll(lab.DriveFault{}) }
+}
+
+// troubleInAllWays has the loss, the busy CPUs and the slow disks at the same time.
+func (s *shop) troubleInAllWays() (end func() error) {
+	healLAN, freeCPUs, mendDisks := s.loseFramesEverywhere(), s.keepCPUsBusy(), s.slowAllDisks()
+	return func() error { return errors.Join(mendDisks(), freeCPUs(), healLAN()) }
 }
 
 // shrinkLeader makes the leader a small machine with a memory card, which its owner has tainted and emptied. It returns

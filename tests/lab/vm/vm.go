@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -230,6 +231,8 @@ func (h Host) Run(ctx context.Context, m Machine) (code int, err error) {
 	if m.input != nil {
 		cmd.Stdin = m.input
 	}
+	runtime.LockOSThread() // QEMU ends with the thread that started it, and tests end the threads that enter a namespace
+	defer runtime.UnlockOSThread()
 	err = cmd.Run()
 	switch {
 	case ctx.Err() != nil:
