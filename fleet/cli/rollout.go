@@ -76,12 +76,15 @@ func rolloutList(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "list",
 		Usage:       "list rollouts, newest last",
-		Description: "-o wide adds the apps that each rollout still has.\n\nExample:\n\n   atoll fleet rollout list",
+		Description: "A terminal shows no finished rollouts without apps. -o wide lists all, with the apps that each still has.\n\nExample:\n\n   atoll fleet rollout list",
 		Flags:       hubFlags(teamFilterFlag(), outputFlag(listFormats+" wide")),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
 			list, err := h.Rollouts(c.Context, "")
 			if err != nil {
 				return err
+			}
+			if !c.IsSet("output") && term.IsTerminal(s.Out) {
+				list = slices.DeleteFunc(list, changesNothing)
 			}
 			slices.SortFunc(list, func(a, b api.Rollout) int { return cmp.Compare(a.Name, b.Name) })
 			meta := func(r api.Rollout) metav1.ObjectMeta { return r.ObjectMeta }
@@ -99,6 +102,12 @@ func rolloutList(s Streams) *cli.Command {
 			})
 		}),
 	}
+}
+
+// changesNothing reports whether a rollout has only passed on a release's name, as one does for each push of a team.
+func changesNothing(r api.Rollout) bool {
+	ended := r.Status.State == api.RolloutDone || r.Status.State == api.RolloutSuperseded
+	return ended && hasNoApps(&r) && editedSite(&r) == "" && !r.Spec.Hold
 }
 
 func rolloutShow(s Streams) *cli.Command {
@@ -205,6 +214,9 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 			}
 			if err := h.Steer(hubclient.WithWarnings(c.Context, s.Err), r.Name, spec); err != nil {
 				return fmt.Errorf("%s rollout %s: %w", verb, name, err)
+			}
+			if spec.Undo != nil && *spec.Undo != "" {
+				said = nameOwnVersion(c.Context, h, r, *spec.Undo, said) + repairUndo(c.Context, s, h, r, spec)
 			}
 			fmt.Fprintf(s.Out, "%s: %s\n", r.Name, withOtherRollouts(said, verb, r, all))
 			return nil

@@ -50,23 +50,30 @@ func rolloutRetry(s Streams) *cli.Command {
 	}
 }
 
-// describeRetry names the sites of the request that has a key. The hub gives them all the same time.
-func describeRetry(r *api.Rollout, key string) string {
+// retryingSites names the sites of the request that has a key. The hub gives them all the same time.
+func retryingSites(r *api.Rollout, key string) string {
 	var names []string
 	for site, at := range r.Spec.Retries {
 		if site != api.RetryAll && at.Time.Equal(r.Spec.Retries[key].Time) {
 			names = append(names, site)
 		}
 	}
+	if len(names) == 0 {
+		return "the regions"
+	}
 	slices.Sort(names)
-	text := "the regions will try the release again"
-	if len(names) > 0 {
-		text = prose.Some(names, listedSites) + " will try the release again"
+	return prose.Some(names, listedSites)
+}
+
+func describeRetry(r *api.Rollout, key string) string {
+	switch who := retryingSites(r, key); {
+	case r.Spec.Undo != "":
+		return who + " will try the undo again"
+	case r.Spec.Hold:
+		return who + " will try the release again; the rollout stays halted until it is resumed"
+	default:
+		return who + " will try the release again"
 	}
-	if r.Spec.Hold {
-		text += "; the rollout stays halted until it is resumed"
-	}
-	return text
 }
 
 // retryLines says how far a retry is, and suggests one where sites have rolled back.

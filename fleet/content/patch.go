@@ -48,7 +48,7 @@ func (p *Patcher) make(reported []wire.AppStatus, want *wire.Desired, seal func(
 		return nil, err
 	}
 	patch := &wire.Patch{Release: want.Release, Commit: want.Commit, IssuedAt: want.IssuedAt, Deltas: deltas, Secrets: map[string][]byte{}, Signature: env.Signature, KeyID: env.KeyID}
-	patch.Activations = map[string]wire.Activation{}
+	patch.Activations, patch.Origins = map[string]wire.Activation{}, want.Origins
 	for _, a := range want.Apps {
 		switch _, changes := deltas[a.Name]; {
 		case len(a.Secrets) == 0:
@@ -147,7 +147,7 @@ func ApplyPatch(store Bundles, have *wire.Desired, welcome wire.Welcome, keys []
 // patched is what a patch says, unchecked.
 func patched(store Bundles, have *wire.Desired, generation int64, patch *wire.Patch) (want *wire.Desired, bundles [][]byte, err error) {
 	want = &wire.Desired{Site: have.Site, Generation: generation, Release: patch.Release, Commit: patch.Commit, IssuedAt: patch.IssuedAt, Apps: slices.Clone(have.Apps)}
-	want.Schedule, want.Retries = have.Schedule, have.Retries
+	want.Schedule, want.Retries, want.Origins = have.Schedule, have.Retries, patch.Origins
 	room := int64(maxPatched)
 	for i := range want.Apps {
 		a := &want.Apps[i]

@@ -3,6 +3,7 @@ package hub_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -66,4 +67,36 @@ func TestATeamRetriesItsRollout(t *testing.T) {
 		return ""
 	})
 	steer(t, name, map[string]any{"hold": false})
+}
+
+// A site of 0.5 may roll an undo back. The team's undo also shows whose release names its app's version.
+func TestARepeatedUndoRepairsASite(t *testing.T) {
+	f := openAccessFleet(t)
+	defer f.removeTeams()
+	admin := signIn(t, "undo-admin", "cluster-admin")
+	f.own.commit("good", map[string]string{"points/a.yaml": teamMap("points", "2")})
+	good := f.own.release()
+	awaitRollout(t, good+"-points", api.RolloutDone)
+	f.platform.commit("waves", map[string]string{"fleet.yaml": twoTeams + "strategy: {waves: [{count: 1}]}\n"})
+	platforms := f.platform.release()
+	awaitRollout(t, platforms, api.RolloutDone)
+	f.own.commit("wrong", map[string]string{"points/a.yaml": teamMap("points", "3")})
+	name := f.own.release() + "-points"
+	awaitRollout(t, name, api.RolloutDone)
+
+	f.shop.rollsBackUntil("points", 1)
+	undo := "rollout undo " + name + " --reason prices"
+	expectPatterns(t, fleetCommand(t, admin, undo), "all sites roll back; points returns to its version of "+good)
+	admin.await("/ui/api/board", "1 site rolled the undo back")
+	admin.await("/ui/api/alerts", "the undo of rollout "+name+" is incomplete")
+	expectPatterns(t, whyOf(t, ownSite, "points").Why, "may run the undone content: repeat the undo")
+
+	expectPatterns(t, fleetCommand(t, admin, undo), ownSite+" will try the undo again")
+	eventually(t, "the site is repaired", func() string {
+		why := whyOf(t, ownSite, "points").Why
+		if !strings.HasPrefix(why, "it runs "+good+" (commit ") {
+			return why
+		}
+		return ""
+	})
 }

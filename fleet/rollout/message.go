@@ -82,11 +82,19 @@ func (l *look) message() string {
 		return "a newer release has taken over"
 	case Undone:
 		if waiting := stagingText(t); waiting != "" { // such sites are behind the target, so "not back" would be untrue
-			return fmt.Sprintf("undone: %d of %s %s the undo's target", t.Healthy, plural(t.Sites, "site"), prose.Pick(t.Sites, "runs", "run")) + waiting
+			return fmt.Sprintf("undone: %d of %s %s the undo's target", t.Healthy, plural(t.Sites, "site"), prose.Pick(t.Sites, "runs", "run")) + waiting + refusedUndoText(t)
 		}
-		return fmt.Sprintf("undone: %d of %s %s back", t.Healthy, plural(t.Sites, "site"), prose.Pick(t.Sites, "is", "are"))
+		return fmt.Sprintf("undone: %d of %s %s back", t.Healthy, plural(t.Sites, "site"), prose.Pick(t.Sites, "is", "are")) + refusedUndoText(t)
 	}
 	return ""
+}
+
+// refusedUndoText is about sites older than 0.6, which may roll an undo back like any other change.
+func refusedUndoText(t Counts) string {
+	if t.RolledBack == 0 {
+		return ""
+	}
+	return "; " + prose.Count(t.RolledBack, "site") + " rolled the undo back, and may run the undone content: repeat the undo"
 }
 
 // silence says what cutOff tells.

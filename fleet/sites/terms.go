@@ -21,6 +21,8 @@ type Terms struct {
 	Jumps map[string][]Jump `json:"jumps,omitempty"`
 	// Retries are, by app, the requests to try a rolled-back release again that the site has been sent.
 	Retries map[string]Retry `json:"retries,omitempty"`
+	// Origins are, by app, those of the changes since the site last accepted an assignment.
+	Origins map[string]wire.Origin `json:"origins,omitempty"`
 }
 
 // Retry is a request that a site has been sent. The times are Unix seconds.
@@ -49,18 +51,18 @@ type Gate struct {
 
 // IsZero reports whether the terms restrict nothing.
 func (t Terms) IsZero() bool {
-	return t.Schedule == nil && len(t.Gates) == 0 && len(t.Jumps) == 0 && len(t.Retries) == 0
+	return t.Schedule == nil && len(t.Gates) == 0 && len(t.Jumps) == 0 && len(t.Retries) == 0 && len(t.Origins) == 0
 }
 
 // Equal reports whether two terms are the same.
 func (t Terms) Equal(o Terms) bool {
 	return maps.Equal(t.Gates, o.Gates) && maps.EqualFunc(t.Jumps, o.Jumps, slices.Equal) && maps.Equal(t.Retries, o.Retries) &&
-		(t.Schedule == o.Schedule || reflect.DeepEqual(t.Schedule, o.Schedule))
+		maps.Equal(t.Origins, o.Origins) && (t.Schedule == o.Schedule || reflect.DeepEqual(t.Schedule, o.Schedule))
 }
 
 // addTo puts the terms into a desired state that already has its apps.
 func (t Terms) addTo(d *wire.Desired) {
-	d.Schedule = t.Schedule
+	d.Schedule, d.Origins = t.Schedule, t.Origins
 	for app, retry := range t.Retries {
 		if d.Retries == nil {
 			d.Retries = map[string]int64{}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -43,6 +44,7 @@ func (s *shop) appsAtHub() map[string]shopApp {
 type appChange struct {
 	work                  *worktree
 	app, rollout, printed string
+	commit                string
 }
 
 // pushApp returns when the hub has assigned the change, so that no later wait can be met by the release before.
@@ -51,6 +53,7 @@ func (s *shop) pushApp(w *worktree, app string, files map[string]string) appChan
 	before := s.appsAtHub()[app].Desired
 	w.commit("Change "+app, files)
 	c := appChange{work: w, app: app, printed: w.git("push", "hub", "main")}
+	c.commit = strings.TrimSpace(w.git("rev-parse", "HEAD"))
 	release := w.released(c.printed)
 	eventually(s.t, time.Minute, "the assignment of "+app+" in "+release, func() error {
 		var all api.RolloutList
@@ -67,10 +70,9 @@ func (s *shop) pushApp(w *worktree, app string, files map[string]string) appChan
 	return c
 }
 
-// revertApp reverts a change that is the last commit of its repository.
 func (s *shop) revertApp(c appChange) {
 	s.t.Helper()
-	c.work.git("revert", "--no-commit", "HEAD")
+	c.work.git("revert", "--no-commit", c.commit)
 	s.pushApp(c.work, c.app, nil)
 	eventually(s.t, 4*time.Minute, c.app+" being healthy or, if it was new, gone", func() error {
 		a, listed := s.appsAtHub()[c.app]

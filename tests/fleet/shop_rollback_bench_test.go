@@ -30,6 +30,8 @@ func rollbackCases() []rollbackCase {
 		{name: "service", title: "A Service that selects nothing", push: (*teamShop).pushBadService},
 		{name: "three", title: "A bad policy before two good pushes", push: (*teamShop).pushBadPolicyOfThree},
 		{name: "ten", title: "A bad till among nine good pushes", push: (*teamShop).pushBadTillOfTen},
+		{name: "together", title: "A bad Service and four good pushes of its owner, after a cut uplink", push: (*teamShop).pushWhileCutOff},
+		{name: "restart", title: "atoll restarts on the leader, without a push", fault: (*teamShop).restartLeader},
 		{name: "restart", title: "A bad till, and atoll restarts on the leader", push: one, fault: (*teamShop).restartLeader},
 		{name: "death", title: "The leader dies, without a push", fault: (*teamShop).killLeader},
 		{name: "death", title: "A bad till, and the leader dies", push: one, fault: (*teamShop).killLeader},
@@ -64,6 +66,9 @@ func TestShopRollbackBenchmark(t *testing.T) {
 func measureRollbacks(t *testing.T, binary string, cases []rollbackCase, cells []string) {
 	s := openTeamShop(t, shopOptions{plainDisks: true, threeServers: true, binary: binary})
 	for i, c := range cases {
+		if c.name == "together" && binary != "" { // 0.5 blames all five pushes
+			continue
+		}
 		s.awaitWhole()
 		s.awaitSteady()
 		began := time.Now()
@@ -82,6 +87,8 @@ func measureRollbacks(t *testing.T, binary string, cases []rollbackCase, cells [
 		if c.push != nil {
 			s.awaitRollbackOf(bad)
 			s.awaitPassed(good...)
+		} else {
+			time.Sleep(20 * time.Second) // for the fault to show
 		}
 		s.awaitSelling()
 
@@ -145,12 +152,25 @@ func (s *teamShop) pushBadTillOfTen(version string) (bad appChange, good []appCh
 		if i == 7 {
 			bad, _ = s.pushBadTill(version)
 		}
-		app := fmt.Sprint("notice", i)
-		good = append(good, s.pushApp(s.signs, app, map[string]string{
-			app + "/app.yaml":    "namespace: signs\n",
-			app + "/notice.yaml": fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: %s}}\n", app),
-		}))
+		good = append(good, s.pushNotice(s.signs, "signs", fmt.Sprint("notice", i)))
 	}
+	return bad, good
+}
+
+func (s *teamShop) pushNotice(w *worktree, namespace, app string) appChange {
+	return s.pushApp(w, app, map[string]string{
+		app + "/app.yaml":    "namespace: " + namespace + "\n",
+		app + "/notice.yaml": fmt.Sprintf("{apiVersion: v1, kind: ConfigMap, metadata: {name: %s}}\n", app),
+	})
+}
+
+func (s *teamShop) pushWhileCutOff(version string) (bad appChange, good []appChange) {
+	noError(s.t, s.site.CutWAN())
+	bad, _ = s.pushBadService(version)
+	for i := range 4 {
+		good = append(good, s.pushNotice(s.pos, "pos", fmt.Sprint("receipt", i)))
+	}
+	noError(s.t, s.site.HealWAN())
 	return bad, good
 }
 

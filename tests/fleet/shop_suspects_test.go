@@ -27,6 +27,7 @@ func TestShopSuspects(t *testing.T) {
 		{"owners", (*teamShop).threeOwnersPush, false},
 		{"quota", (*teamShop).quotaIsLowered, false},
 		{"retry", (*teamShop).operatorRetries, false},
+		{"undo", (*teamShop).providerFailsAfterAnUndo, false},
 		{"hold", (*teamShop).teamHolds, false},
 		{"stuck", (*teamShop).boardIsStuck, false},
 		{"fix", (*teamShop).fixReachesAClosedShop, true},
@@ -192,6 +193,25 @@ func (s *teamShop) fixReachesAClosedShop() {
 	fix := s.releaseTill(posTill{version: "2"})
 	s.awaitSaleBy("2", 2*time.Minute) // less than the three minutes in which a site may recover from a boot
 	s.awaitPassed(fix)
+}
+
+func (s *teamShop) providerFailsAfterAnUndo() {
+	wrong := s.releaseTill(posTill{version: "2"})
+	s.awaitPassed(wrong)
+	s.logf("%s", s.hub.atoll("fleet", "rollout", "undo", "--reason", "wrong prices", wrong.rollout))
+	s.awaitApp("till", wire.StateHealthy, "")
+	board := s.releaseBoard("2") // so that there is a search
+	undone := time.Now()
+	s.provider.setDown(true)
+	s.awaitApp("board", wire.StateProgressing, "no release explains the outage")
+	s.provider.setDown(false)
+	s.awaitPassed(board)
+	s.awaitSaleBy("1", time.Minute)
+	for _, sale := range s.sales.since(undone) {
+		if sale.version == "2" {
+			s.t.Fatalf("the undone till has answered at %s", sale.began)
+		}
+	}
 }
 
 func (s *teamShop) teamHolds() {

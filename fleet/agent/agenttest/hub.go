@@ -59,6 +59,7 @@ type Hub struct {
 	generation int64
 	schedule   *wire.Schedule
 	marks      map[string]wire.Activation // by app, also for its removal
+	origins    map[string]wire.Origin
 	holds      map[string]*wire.Hold
 }
 
@@ -165,6 +166,7 @@ func (h *Hub) Push(t testing.TB, site string, variables map[string]any, bundles 
 	}
 	h.mu.Lock()
 	d.Schedule, d.Removals = h.schedule, maps.Clone(h.marks)
+	d.Origins, h.origins = h.origins, nil
 	for i, a := range d.Apps {
 		d.Apps[i].Activation = h.marks[a.Name]
 		delete(d.Removals, a.Name)

@@ -3,6 +3,8 @@ package agenttest
 import (
 	"context"
 	"maps"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
 // Retry asks a site to try the assigned release of an app again. The request lasts until the next Push.
@@ -17,4 +19,11 @@ func (h *Hub) Retry(site, app string) {
 	delete(h.first, site)
 	h.mu.Unlock()
 	_ = h.Listener.Poke(context.Background(), site, d.Generation) // an offline site asks when it reconnects
+}
+
+// SetOrigins sets wire.Desired.Origins for the next Push.
+func (h *Hub) SetOrigins(origins map[string]wire.Origin) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.origins = origins
 }

@@ -48,6 +48,8 @@ const (
 	CapabilityCertificates = CapabilitySearch
 	// CapabilityQuickChecks adds periodAfterChangeSeconds to the trade checks of SiteSettings.
 	CapabilityQuickChecks = 14
+	// CapabilityOrigins adds Desired.Origins. No bundle requires it.
+	CapabilityOrigins = CapabilityQuickChecks
 
 	// Capability is the level of this binary.
 	Capability = CapabilityQuickChecks

@@ -174,6 +174,8 @@ type Patch struct {
 	// CarrySecrets tells a site from CapabilityCarry on that the signed Desired is partial: it has only the secrets in
 	// this patch. The others have not changed, even where the bundle has, and the site adds them (secrets.Carry).
 	CarrySecrets bool `json:"carrySecrets,omitempty"`
+	// Origins replaces Desired.Origins.
+	Origins map[string]Origin `json:"origins,omitempty"`
 }
 
 // Poke tells a site that the hub has something new for it. It does not say what: on a line that is cut it may arrive minutes later, when that
@@ -199,6 +201,8 @@ type Desired struct {
 	// Retries holds, by app, the number of the last request to try a rolled-back release or removal again. A site from
 	// CapabilitySearch on acts once on each higher number. A Patch leaves Retries as they are.
 	Retries map[string]int64 `json:"retries,omitempty"`
+	// Origins says, by app, where a change or a removal comes from. An entry lasts only until the site has accepted it.
+	Origins map[string]Origin `json:"origins,omitempty"`
 	// JoinedSecrets takes the place of every App.Secrets, and only for a site that has asked with QueryJoinedSecrets.
 	// The site divides it among the apps (secrets.Split) before it stores the document.
 	JoinedSecrets []byte `json:"joinedSecrets,omitempty"`

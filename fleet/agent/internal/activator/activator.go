@@ -68,7 +68,6 @@ type Activator struct {
 	calendar calendarCache
 	bundles  map[wire.Digest]bundleFacts
 	stalls   map[string]stall // by App.Key
-	arrivals map[string]int64 // the generation that brought each waiting change
 	waits    map[string]wire.AppStatus
 	shownAt  time.Time // when progress last changed in waits
 
@@ -144,6 +143,7 @@ func (a *Activator) Review(ctx context.Context, incoming *Assignment) (waiting b
 	if err != nil {
 		return false, err
 	}
+	record.Arrivals = arrivals(record.Arrivals, assigned, changes)
 	decisions := a.plan(ctx, site, changes)
 	waits := a.describe(changes, decisions)
 	record.Waiting = report.Sorted(waits)[:min(len(waits), maxListedWaits)]

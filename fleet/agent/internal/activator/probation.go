@@ -3,7 +3,6 @@ package activator
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -73,19 +72,7 @@ func (a *Activator) withholdRejected(ctx context.Context, assigned *wire.Desired
 			c.Bypassed = a.cfg.Judge.OutInVain(c.Name)
 		}
 	}
-	a.notePushes(assigned, changes)
 	return err
-}
-
-// notePushes remembers the assignment with which each change arrived, since a window activates many pushes at once.
-func (a *Activator) notePushes(assigned *wire.Desired, changes []pendingChange) {
-	arrivals := map[string]int64{}
-	for _, c := range changes {
-		if !c.rejected {
-			arrivals[c.Name+c.key] = cmp.Or(a.arrivals[c.Name+c.key], assigned.Generation)
-		}
-	}
-	a.arrivals = arrivals
 }
 
 // beginProbation announces the changes that are about to be activated.
@@ -99,9 +86,9 @@ func (a *Activator) beginProbation(ctx context.Context, assigned *wire.Desired, 
 		if !waits[c.Name].Activate() || c.First || c.restored != nil { // the last two have no earlier state to return to
 			continue
 		}
-		facts := a.facts(cmp.Or(c.wanted, c.running))
+		facts, arrived := a.facts(cmp.Or(c.wanted, c.running)), a.record.Arrivals[c.Name]
 		p := probation.Change{
-			App: c.Name, Progress: facts.progress, Push: fmt.Sprintf("%s@%d", facts.team, a.arrivals[c.Name+c.key]),
+			App: c.Name, Progress: facts.progress, Push: facts.team + "@" + arrived.push(), Undo: arrived.Undo,
 			Costly: facts.upgrades || a.facts(c.running).rollbackHooks, Guard: facts.guard, Returns: c.reverts,
 		}
 		if running, runs := active[c.Name]; runs {

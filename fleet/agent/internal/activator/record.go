@@ -24,6 +24,8 @@ type Record struct {
 	Skew        time.Duration `json:"skew,omitempty"` // see activation.Site
 	// First holds the App.Key of each app that was assigned while the site ran nothing.
 	First map[string]string `json:"first,omitempty"`
+	// Arrivals has, by app, how each change that is not active yet has reached the site.
+	Arrivals map[string]Arrival `json:"arrivals,omitempty"`
 	// Waiting is for `atoll status` on the other servers.
 	Waiting []wire.AppStatus `json:"waiting,omitempty"`
 }

@@ -21,12 +21,14 @@ func (s *state) judges(v view) bool {
 	return v.mayReopen || len(s.eligible(v)) > 0
 }
 
-// noteUndo finds out whether a change undoes or reverts a release. returns is Change.Returns.
+// noteUndo finds out whether a change undoes or reverts a release. c.Undo is the hub's word, and returns is
+// Change.Returns.
 func (s *state) noteUndo(c *change, returns bool) {
 	undone, known := s.Undone[c.App]
 	switch {
-	case c.From == c.To, known && undone == c.To: // the second is a resume, which is judged like any push
-	case returns, slices.ContainsFunc(s.chain(c.App), func(earlier *change) bool { return earlier.From == c.To }):
+	case c.From == c.To, known && undone == c.To && !c.Undo: // the second is a resume, which is judged like any push
+		c.Undo = false
+	case c.Undo, returns, slices.ContainsFunc(s.chain(c.App), func(earlier *change) bool { return earlier.From == c.To }):
 		if s.Undone == nil {
 			s.Undone = map[string]string{}
 		}

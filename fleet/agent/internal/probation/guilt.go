@@ -59,8 +59,8 @@ func (s *state) convict(p *suspect) {
 	}
 	s.dropThrough(filter(s.changesOf(p), func(c *change) bool { return c.Progress.Hold })...) // the site trades with these
 	s.fail(p)
-	for _, other := range filter(s.those(running), s.passed) {
-		other.Returns = 0 // the outage is explained, so its rollout need not wait for the deadline
+	for _, other := range s.those(running, unproven) {
+		other.Cleared = other.Returns > 0 || other.Standing == unproven
 	}
 }
 

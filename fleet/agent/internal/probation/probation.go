@@ -48,7 +48,7 @@ type Change struct {
 	App           string
 	Before, After *wire.App
 	Progress      wire.Progress
-	// Push is the same for the changes of one owner that reached the site together.
+	// Push is the same for the changes of one push.
 	Push string
 	// Costly changes are upgrades, or run hooks when they are taken back.
 	Costly bool
@@ -56,6 +56,8 @@ type Change struct {
 	Guard bool
 	// Returns is set if After is a release that the site ran before Before.
 	Returns bool
+	// Undo is set if the hub says that a person has undone Before.
+	Undo bool
 }
 
 // New returns a judge that has seen no verdict.
@@ -130,7 +132,7 @@ func (j *Judge) Begin(ctx context.Context, changes []Change) error {
 		for _, c := range changes {
 			next := &change{
 				App: c.App, From: s.keep(c.Before), To: s.keep(c.After), Bundle: bundleOf(c.After), Progress: c.Progress,
-				Since: time.Now().UTC().Truncate(time.Second), Costly: c.Costly, Guard: c.Guard,
+				Since: time.Now().UTC().Truncate(time.Second), Costly: c.Costly, Guard: c.Guard, Undo: c.Undo,
 			}
 			s.noteUndo(next, c.Returns)
 			if !judged {

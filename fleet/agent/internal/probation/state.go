@@ -42,6 +42,9 @@ type suspect struct {
 	RunsJobs bool `json:"runsJobs,omitempty"`
 	// Accused marks the unproven suspect that explains the outage if all others pass. It is then not tried again.
 	Accused bool `json:"accused,omitempty"`
+	// Cleared means that another suspect explains the outage for which this one was out. Its rollout then need not wait
+	// for the deadline.
+	Cleared bool `json:"cleared,omitempty"`
 
 	closed  time.Duration // of outage that nothing excuses
 	settled time.Duration // since the suspect has taken its full effect

@@ -81,6 +81,9 @@ func (c *change) tick(v view, inEffect bool) {
 func (s *state) watch(v view) {
 	for _, p := range s.Suspects {
 		p.Fix, p.moved = false, false
+		if p.Cleared && p.Standing == running && s.passed(p) {
+			p.Cleared, p.Returns = false, 0
+		}
 	}
 	for _, c := range s.Changes {
 		over := c.Passed && c.watched > min(health.Deadline(c.Progress), longestWatch)
@@ -93,7 +96,7 @@ func (s *state) watch(v view) {
 
 // move takes a suspect back or puts it back. What the site has traded so far proves nothing about the result.
 func (s *state) move(p *suspect, to standing) {
-	p.Standing, p.moved, p.closed = to, true, 0
+	p.Standing, p.moved, p.closed, p.Cleared = to, true, 0, p.Cleared && to == running
 	for _, c := range s.Changes {
 		c.traded = 0
 	}

@@ -39,6 +39,18 @@ type storedState struct {
 	Epoch uint64 `json:"epoch"`
 }
 
+// IsUndo reports whether the active release of an app has replaced one that a person has undone or reverted.
+func IsUndo(ctx context.Context, kv records.KV, app, key string) (bool, error) {
+	data, _, err := kv.Get(ctx, keySuspects)
+	if err != nil {
+		return false, fmt.Errorf("read the undone releases: %w", err)
+	}
+	var stored state
+	readable := wire.Unmarshal(data, &stored) == nil // a damaged record counts as empty, as it does for the judge
+	undone, known := stored.Undone[app]
+	return readable && known && undone != key, nil
+}
+
 func load(ctx context.Context, kv records.KV, epoch uint64) (*store, error) {
 	data, revision, err := kv.Get(ctx, keySuspects)
 	if err == nil {

@@ -297,7 +297,7 @@ func (w *Worker) dropStaleJobs(ctx context.Context, r *hookRun) error {
 func (w *Worker) stoppedByHook(ctx context.Context, a wire.App, err error, hook *hookError, s *appState, st wire.AppStatus) (wire.AppStatus, time.Duration, error) {
 	key := a.Key()
 	switch {
-	case hook.failed && s.trial.Trying == key && !s.progress.Hold:
+	case hook.failed && s.trial.Trying == key && !s.holds():
 		err := w.goBack(ctx, a, key, message.Shorten(err), s, &st)
 		return st, 0, err
 	case hook.failed:

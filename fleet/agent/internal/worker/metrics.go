@@ -34,7 +34,7 @@ func (w *Worker) judgeMetrics(ctx context.Context, run wire.App, back bool, s *a
 	if s.metricWarnings = m.Warnings; back || m.Verdict == "" {
 		return again, nil
 	}
-	if m.RollBack && t.Fallback != nil && !s.progress.Hold {
+	if m.RollBack && t.Fallback != nil && !s.holds() {
 		t.Good, t.Before, t.Fallback = t.Fallback, nil, nil
 		return 0, w.goBack(ctx, run, key, wire.AppStatus{}.WithMetrics(m.Verdict, m.Figures).Text, s, st)
 	}

@@ -15,6 +15,8 @@ type activeReason int
 
 const (
 	asAssigned activeReason = iota
+	// asUndo is assigned too, but replaces content that a person has withdrawn, and so is never rolled back.
+	asUndo
 	// asStandIn is a rollback that may be reversed, and so starts no Job, and no install or delete hook.
 	asStandIn
 	// asLastResort may be reversed too, but runs what a final rollback would run.
@@ -22,6 +24,9 @@ const (
 	asPutBack
 	asRollback // for good
 )
+
+// holds reports whether the active release stays even if it fails.
+func (s *appState) holds() bool { return s.progress.Hold || s.placement.reason == asUndo }
 
 func (r activeReason) tentative() bool { return r == asStandIn || r == asLastResort }
 
@@ -40,3 +45,6 @@ func reasonFor(key string, undoes *records.Probation, search *records.Search, ru
 	}
 	return asRollback
 }
+
+const undoStands = "the site does not take back an undo or a revert: to overrule that, " +
+	"run `atoll fleet rollout resume` on the undone rollout, or push the reverted change again"

@@ -119,7 +119,7 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	}
 	blocked := s.blockage.Tolerates(err, run.Key(), health.Deadline(s.progress), time.Now())
 	switch {
-	case err != nil && !back && s.trial.Trying == key && !s.progress.Hold && s.spent(health.Deadline(s.progress)) > health.Deadline(s.progress) && ctx.Err() == nil:
+	case err != nil && !back && s.trial.Trying == key && !s.holds() && s.spent(health.Deadline(s.progress)) > health.Deadline(s.progress) && ctx.Err() == nil:
 		return st, 0, w.goBack(ctx, a, key, message.Shorten(err), s, &st)
 	case blocked:
 		st.State, st.Text = wire.StateProgressing, message.Shorten(err)
@@ -150,6 +150,8 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		st.State, st.Text = wire.StateHeld, s.note
 	case v.State == wire.StateHealthy:
 		st.Text = s.remark()
+	case v.State == wire.StateDegraded && s.placement.reason == asUndo && s.trial.Trying == key:
+		st.Text = message.Join(st.Text, undoStands)
 	}
 	st.Text = message.Join(st.Text, s.repairs.report())
 	// The log is useful even if no rollback follows.
@@ -160,7 +162,7 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	case back:
 	case v.State == wire.StateHealthy:
 		err = w.passed(ctx, a, key, s)
-	case v.State == wire.StateDegraded && (s.trial.Trying == key || s.trial.Watched(key)) && !s.progress.Hold:
+	case v.State == wire.StateDegraded && (s.trial.Trying == key || s.trial.Watched(key)) && !s.holds():
 		return st, 0, w.goBack(ctx, a, key, v.Text, s, &st)
 	}
 	again = w.cfg.Pace.Probe

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
+	"github.com/atollhq/atoll/fleet/agent/internal/probation"
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
@@ -57,6 +58,15 @@ func (w *Worker) followJudge(ctx context.Context, app string, active *wire.App, 
 		}
 	}
 	was, now := s.placement.reason, reasonFor(key, undoes, t.Search, len(deleteHooks) > 0)
+	if now == asAssigned {
+		undo, err := probation.IsUndo(ctx, w.cfg.KV, app, key)
+		if err != nil {
+			return err
+		}
+		if undo {
+			now = asUndo
+		}
+	}
 	// Whether Jobs are left out may have changed, so the same release has to be applied again.
 	if now != was && (now.tentative() || was.tentative()) {
 		s.done, s.tried, s.placement.redoesJobs = "", "", false
@@ -83,7 +93,7 @@ func (w *Worker) followJudge(ctx context.Context, app string, active *wire.App, 
 		if t.Bad == key && !t.Search.Traded {
 			t.Bad, t.Reason = "", ""
 		}
-	case asAssigned:
+	case asAssigned, asUndo:
 		if t.Search == nil {
 			return nil
 		}

@@ -40,7 +40,7 @@ func (w *Worker) passed(ctx context.Context, a wire.App, key string, s *appState
 		return nil
 	}
 	// The record holds the secrets of both releases, and has to fit into one value of the datastore.
-	if t.Trying == key && s.runs() && !s.progress.Hold && len(t.Good.Secrets)+len(a.Secrets) <= wire.MaxSecrets {
+	if t.Trying == key && s.runs() && !s.holds() && len(t.Good.Secrets)+len(a.Secrets) <= wire.MaxSecrets {
 		t.Before = t.Good
 	}
 	if t.Good != nil && t.Good.Key() != key {

@@ -44,7 +44,10 @@ func keepReason(old, updated *unstructured.Unstructured) error {
 func endsRetries(old, updated *unstructured.Unstructured, steeredByUser bool) bool {
 	hold, _, _ := unstructured.NestedBool(updated.Object, "spec", "hold") // the schema refuses other types
 	undo, _, _ := unstructured.NestedString(updated.Object, "spec", "undo")
-	return undo != "" || (hold && (changesAny(old, updated, "hold") || (steeredByUser && !changesAny(old, updated, "override", "promote"))))
+	if undo != "" {
+		return changesAny(old, updated, "undo")
+	}
+	return hold && (changesAny(old, updated, "hold") || (steeredByUser && !changesAny(old, updated, "override", "promote")))
 }
 
 // admitRetries replaces the new entries of spec.retries by the sites that are to retry, with the hub's time. A region
@@ -61,10 +64,10 @@ func (p *Plugin) admitRetries(ctx context.Context, old, updated *unstructured.Un
 	})
 	hold, _, _ := unstructured.NestedBool(updated.Object, "spec", "hold")
 	state, _, _ := unstructured.NestedString(old.Object, "status", "state")
-	ends := endsRetries(old, updated, steered && !byHub) || (len(asked) > 0 && hold && state != api.RolloutHalted)
+	ends := endsRetries(old, updated, steered && !byHub) || (len(asked) > 0 && hold && state != api.RolloutHalted && state != api.RolloutUndone)
 	switch {
 	case ends && len(asked) > 0 && !byHub:
-		return errors.New("the rollout is held or undone: resume it before a retry")
+		return errors.New("the rollout is held: resume it before a retry")
 	case ends:
 		unstructured.RemoveNestedField(updated.Object, "spec", "retries")
 		return nil

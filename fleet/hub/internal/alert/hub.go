@@ -39,6 +39,11 @@ func AppendHub(found []Finding, hub Hub, now time.Time) []Finding {
 			f.Type, f.Critical, f.Text = alertapi.RolloutHalted, true, "rollout "+r.Name+" has halted"
 		case api.RolloutAwaitingApproval:
 			f.Type, f.Text = alertapi.RolloutAwaitingApproval, "rollout "+r.Name+" awaits approval"
+		case api.RolloutUndone:
+			if r.Status.Totals.RolledBack == 0 || len(r.OwnApps()) == 0 {
+				continue
+			}
+			f.Type, f.Critical, f.Text = alertapi.RolloutHalted, true, "the undo of rollout "+r.Name+" is incomplete"
 		default:
 			continue
 		}

@@ -80,7 +80,7 @@ func (all Sites) planRetries(r *Rollout, i int, step *Step, now time.Time) {
 	busy, waiting, stopped := step.Status.Totals.Changing+len(step.Assign), 0, 0
 	for _, s := range list {
 		due, windows := s.rollouts[i].retry == retryDue, s.rollouts[i].schedule
-		awaited := s.reachable && (r.overrides() || (s.hold == nil && openings.OpensWithin(windows, rollout.LongestWait)))
+		awaited := s.reachable && (r.hurriesRetries() || (s.hold == nil && openings.OpensWithin(windows, rollout.LongestWait)))
 		if _, found := current[s.request]; !found && awaited && (due || (!s.Healthy(i) && !failed[s.name])) {
 			current[s.request] = s.wave
 		}
@@ -90,7 +90,7 @@ func (all Sites) planRetries(r *Rollout, i int, step *Step, now time.Time) {
 			stopped++
 		case !awaited, s.wave > current[s.request]:
 			waiting++
-		case !r.overrides() && !openings.OpensWithin(windows, 0):
+		case !r.hurriesRetries() && !openings.OpensWithin(windows, 0):
 			waiting++
 			step.Next = Earlier(step.Next, openings.Next(windows))
 		case limit > 0 && busy >= limit && failed[s.name]:

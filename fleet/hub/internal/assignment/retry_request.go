@@ -120,11 +120,14 @@ func (l *Ledger) standingRetries(s *sites.Seat) (standing map[string]sites.Retry
 	return standing
 }
 
-// hurryRetries lets the retries of a rollout with an override skip the site's windows.
+// hurriesRetries reports whether the rollout's retries skip windows, as its first attempt did.
+func (r *Rollout) hurriesRetries() bool { return r.overrides() || r.Policy.Undo }
+
+// hurryRetries opens the gates for the retries that skip the site's windows.
 func (l *Ledger) hurryRetries(s *sites.Seat, t *sites.Terms) {
 	for app := range t.Retries {
 		_, gated := t.Gates[app]
-		if state := stateOf(s, app).State; !gated && l.CurrentRollout(app).overrides() && state != "" && state != wire.StateHealthy {
+		if state := stateOf(s, app).State; !gated && l.CurrentRollout(app).hurriesRetries() && state != "" && state != wire.StateHealthy {
 			setGate(t, app, sites.Gate{Activation: wire.ActivateNow})
 		}
 	}

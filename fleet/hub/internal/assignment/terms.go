@@ -43,7 +43,7 @@ func (l *Ledger) Terms(s *sites.Seat) sites.Terms {
 }
 
 func (l *Ledger) currentTerms(s *sites.Seat) sites.Terms {
-	t := sites.Terms{Jumps: s.Terms.Jumps, Retries: l.standingRetries(s)}
+	t := sites.Terms{Jumps: s.Terms.Jumps, Retries: l.standingRetries(s), Origins: s.Terms.Origins}
 	if site := l.ScheduleOf(s); site != nil {
 		t.Schedule = site.Wire
 	}
@@ -170,7 +170,7 @@ func (l *Ledger) termsFor(s *sites.Seat, r *Rollout, a Assignment, queue bool) *
 		return &sites.Terms{Jumps: l.jumpsAfter(s, a)}
 	}
 	t := l.currentTerms(s)
-	t.Jumps = l.jumpsAfter(s, a)
+	t.Jumps, t.Origins = l.jumpsAfter(s, a), l.originsAfter(s, r, a)
 	maps.DeleteFunc(t.Gates, func(app string, _ sites.Gate) bool { return r.Covers(app) })
 	if !queue && ((!r.Policy.Undo && !r.Spec.Override) || (t.Schedule == nil && s.Hold == nil && !downloadPaused(s))) {
 		return &t

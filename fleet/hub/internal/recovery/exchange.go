@@ -148,7 +148,7 @@ func (s *Service) guestDesired(ctx context.Context, host, guest string) (none wi
 	if d.Apps, err = s.permittedAt(ctx, host, guest, d.Apps); err != nil {
 		return none, err
 	}
-	d.Schedule, d.Removals, d.Retries = nil, nil, nil
+	d.Schedule, d.Removals, d.Retries, d.Origins = nil, nil, nil, nil
 	keys, err := s.cfg.Gateway.Enrolled(ctx, host)
 	if err != nil {
 		return none, err

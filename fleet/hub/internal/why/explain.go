@@ -23,7 +23,8 @@ type facts struct {
 	site       *sites.Seat
 	object     *api.Site
 	reported   []wire.AppStatus
-	newest     *api.Release // nil if it could not be read
+	newest     *api.Release                   // nil if it could not be read
+	release    func(name string) *api.Release // the same for any release; may be nil
 	now        time.Time
 	untargeted string // why the site does not get the app in question; empty if it does
 	pinMissing bool   // the site is pinned to a release that never existed or was deleted
@@ -120,7 +121,7 @@ func (a *answer) undoneApps() (text string) {
 	for _, r := range a.ledger.Active {
 		for _, app := range r.Apps {
 			if r != a.r && !r.Queued() && r.Policy.Undo && a.assigned(app) != "" && a.site.ReleaseOf(app) == r.TargetOf(app) {
-				text += fmt.Sprintf("\n%s is assigned %s, because %s is undone", app, r.TargetOf(app), r.Name)
+				text += fmt.Sprintf("\n%s is assigned %s, because %s is undone", app, a.version(app, r.TargetOf(app)), r.Name)
 			}
 		}
 	}
@@ -143,9 +144,11 @@ func (a *answer) describe(st *wire.AppStatus) string {
 func (a *answer) target() string {
 	switch {
 	case a.app != "" && !a.r.Covers(a.app):
-		return a.site.ReleaseOf(a.app)
+		return a.version(a.app, a.site.ReleaseOf(a.app))
 	case a.app != "" && a.r.Policy.Undo:
-		return a.r.TargetOf(a.app)
+		return a.version(a.app, a.r.TargetOf(a.app))
+	case a.r.Policy.Undo && len(a.r.Apps) == 1:
+		return a.version(a.r.Apps[0], a.r.Target())
 	}
 	return a.r.Target()
 }
@@ -286,6 +289,9 @@ func (a *answer) whyUnassigned() string {
 // sameIn says that a release has the app just as the site is assigned it.
 func (a *answer) sameIn(release string) string {
 	same := fmt.Sprintf("%s is the same in %s as in %s, which the site is assigned", a.app, release, a.site.ReleaseOf(a.app))
+	if own := a.version(a.app, release); own != release {
+		same = fmt.Sprintf("%s has not changed since %s, which the site is assigned", a.app, own)
+	}
 	if a.verdictOf(a.app) != rollout.Healthy {
 		return a.whyUnsettled() + "; " + same
 	}
@@ -337,12 +343,15 @@ func (a *answer) whyUnsettled() string {
 	if worst := a.worst(); worst != nil {
 		text := a.describe(worst)
 		a.named = worst.Name
+		if a.r.Policy.Undo && a.r.Covers(worst.Name) && worst.State == wire.StateRolledBack {
+			text += "; the site has rolled back the undo of " + a.r.Name + ", and may run the undone content: repeat the undo"
+		}
 		if away != "" {
 			text += "; " + away
 		}
 		return text
 	}
-	assigned := a.site.ReleaseOf(a.app)
+	assigned := a.version(a.app, a.site.ReleaseOf(a.app))
 	switch {
 	case away != "":
 		return fmt.Sprintf("%s is assigned, and %s", assigned, away)

@@ -120,9 +120,14 @@ func (s *Service) gather(ctx context.Context, site *api.Site, reported []wire.Ap
 		return nil, sites.ErrNotFound // deleted a moment ago
 	}
 	f.pinMissing = f.site.Pin != "" && !s.Catalog.Has(f.site.Pin)
-	if newest := f.ledger.Newest(); newest != "" {
-		f.newest, _ = s.Objects.Release(ctx, newest) // without it the answer is only less specific
+	read := map[string]*api.Release{} // the dashboard asks about every app
+	f.release = func(name string) *api.Release {
+		if _, known := read[name]; !known && name != "" {
+			read[name], _ = s.Objects.Release(ctx, name) // without it the answer is only less specific
+		}
+		return read[name]
 	}
+	f.newest = f.release(f.ledger.Newest())
 	return f, nil
 }
 
