@@ -48,7 +48,7 @@ func (s *state) continueSearch(v view) {
 		return !p.moved && !s.passed(p) && !s.starting(p, v) && p.settled < v.times.Effect
 	}
 	justReopened := v.open && !r.reopened
-	if (justReopened && slices.ContainsFunc(s.those(running), justStarted)) || (v.stopped && v.recovering) {
+	if (justReopened && slices.ContainsFunc(s.those(running), justStarted)) || (v.stopped && v.recovering && !v.handover) {
 		r.Confounded = true
 	}
 	r.reopened = r.reopened || v.open

@@ -28,6 +28,8 @@ type timeline struct {
 	since time.Time
 	// accidentAt is when something other than a release last hit the site; zero once the site has recovered.
 	accidentAt time.Time
+	// handover is set while that accident is only the change of the leader, which leaves all pods running.
+	handover bool
 	// unreadyAt is when the site was last seen waiting for a pod or a volume.
 	unreadyAt time.Time
 	// tolerated is Down as it was when the site last traded steadily.
@@ -39,7 +41,9 @@ type timeline struct {
 // recovery each time would keep a bad release for ever.
 func newTimeline(times blame.Times, uptime time.Duration, now time.Time) timeline {
 	accidentAt := now.Add(-min(uptime, max(times.Recovery-times.Proof, 0)))
-	return timeline{last: Observation{Times: times}, at: now, since: now, accidentAt: accidentAt, unreadyAt: now}
+	return timeline{
+		last: Observation{Times: times}, at: now, since: now, accidentAt: accidentAt, handover: uptime >= times.Recovery, unreadyAt: now,
+	}
 }
 
 // open includes a site without apps: removing the last app is nobody's mistake, and waiting would change nothing.
@@ -61,7 +65,7 @@ func (t *timeline) observe(o Observation, now time.Time) {
 	recovered := stopped && min(now.Sub(t.unreadyAt), now.Sub(t.accidentAt)) >= o.Times.Effect
 	switch {
 	case o.Disturbed, fault, !slices.Equal(o.Down, was.Down):
-		t.accidentAt = now
+		t.accidentAt, t.handover = now, false
 	case recovered:
 		t.accidentAt = time.Time{}
 	case t.provenSince(t.accidentAt), now.Sub(t.accidentAt) >= o.Times.Recovery, o.Trade.Cause == wire.CauseNoApps:
@@ -99,6 +103,7 @@ type view struct {
 	trades, open, stopped bool // all false while the verdict is unknown
 	proven                bool // open for Times.Proof
 	recovering, mayReopen bool
+	handover              bool // see timeline
 	// impaired is set while a node, the power, the LAN or a person's intervention explains an outage.
 	impaired bool
 }
@@ -109,6 +114,7 @@ func (t *timeline) view(lastStep time.Time) view {
 	return view{
 		times: t.last.Times, elapsed: min(t.at.Sub(lastStep), t.at.Sub(t.since)), text: trade.Text,
 		trades: trade.State.Trades(), open: t.open(), stopped: trade.State == wire.CannotTrade, proven: t.provenSince(t.since),
-		recovering: t.recovering(), mayReopen: t.mayReopen(), impaired: lost || t.last.Disturbed || !blame.PointsAtRelease(trade.Cause),
+		recovering: t.recovering(), handover: t.handover, mayReopen: t.mayReopen(),
+		impaired: lost || t.last.Disturbed || !blame.PointsAtRelease(trade.Cause),
 	}
 }
