@@ -167,6 +167,8 @@ type blockedUpdate struct {
 	worksCurrent, worksBehind bool
 	// unhealthy: so is the app at one of the sites. beyondRequest: at one of them more fails than a claim's lower request.
 	unhealthy, beyondRequest bool
+	// beyondVersions: at one of them more fails than a CustomResourceDefinition's dropped version.
+	beyondVersions bool
 }
 
 func (u updateTally) addBlocked(c *comparison, o groupOutcome) {
@@ -188,6 +190,7 @@ func (u updateTally) addBlocked(c *comparison, o groupOutcome) {
 		old := c.contents(o.t.from).objects[i]
 		unhealthy := o.t.unhealthy || (old != nil && check.ClaimExceedsQuota(old.data, app.Team)) // before sites say so
 		b.unhealthy, b.beyondRequest = b.unhealthy || unhealthy, b.beyondRequest || !step.lowersRequest(i)
+		b.beyondVersions = b.beyondVersions || !step.onlyDropsStoredVersions(i)
 		if !o.t.assignedAgain {
 			b.failsBehind, b.failsCurrent = b.failsBehind || o.t.behind, b.failsCurrent || !o.t.behind
 		}
@@ -222,6 +225,10 @@ func (u updateTally) report(w *work) (replaced map[string][]Removal, warnings []
 		}
 		if b.unhealthy && !b.beyondRequest {
 			warnings = append(warnings, loweredRequestWarning(key))
+			continue
+		}
+		if b.onlyDropsStoredVersions(key.id) && !b.beyondVersions {
+			warnings = append(warnings, droppedVersionWarning(key))
 			continue
 		}
 		for _, p := range b.problems {

@@ -165,3 +165,15 @@ func TestPlanListsEveryRemoval(t *testing.T) {
 		"till deletes:\n  - ConfigMap default/goes on 1 site\n\ntill leaves in place:\n",
 		"default/licence on 1 site (kept: fleet.atoll.dev/prune: never)", "default/serial on 1 site (kept: helm.sh/resource-policy: keep)")
 }
+
+func TestRevertOfAStorageVersionIsAccepted(t *testing.T) {
+	definition := func(versions string) string {
+		versions = strings.ReplaceAll(versions, "}", ", served: true, schema: {openAPIV3Schema: {type: object}}}")
+		return "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: scales.example.com}, " +
+			"spec: {group: example.com, scope: Namespaced, names: {kind: Scale, plural: scales}, versions: [" + versions + "]}}\n"
+	}
+	sites := []render.Site{{Name: "s1"}}
+	upgraded := mustRender(t, oneApp("", definition("{name: v1, storage: false}, {name: v2, storage: true}")), sites, render.Index{})
+	outcome := outcomeOf(oneApp("", definition("{name: v1, storage: true}")), sites, upgraded.Index())
+	expectText(t, "revert", outcome, "!refused", "!allowDelete", "a site keeps that version")
+}

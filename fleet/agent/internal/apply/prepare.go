@@ -2,10 +2,12 @@ package apply
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/util/retry"
 
@@ -18,6 +20,8 @@ type Policy struct {
 	Guards wire.Guards
 	// KeepData leaves an object as it is if recreating it would delete data, although Guards allow that.
 	KeepData bool
+	// Restores is set for a rollback, which leaves an object as it is if the object cannot go back.
+	Restores bool
 	// Pruned lists the objects that the release deletes once it is applied. It is nil for a drift repair, and a function
 	// because the answer takes requests and is seldom needed.
 	Pruned func() ([]cluster.Ref, error)
@@ -39,7 +43,7 @@ const (
 	recreatedFirst
 	// appliedLast objects follow all others: a Job that runs again, a Service whose node port has to become free.
 	appliedLast
-	// notApplied objects stay as they are; see Policy.KeepData.
+	// notApplied objects stay as they are; see Policy.KeepData and Policy.Restores.
 	notApplied
 )
 
@@ -97,6 +101,9 @@ func prepareOne(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstruc
 	if ch.remark, err = yield(ctx, c, o, live, p); err != nil {
 		return ch, err
 	}
+	if err := followVersion(ctx, c, o, live); err != nil {
+		return ch, err
+	}
 	if err := takeOver(ctx, c, o, live); err != nil {
 		return ch, err
 	}
@@ -104,6 +111,10 @@ func prepareOne(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstruc
 		return ch, err
 	}
 	stage, err := recreation(ctx, c, o, live, p.Guards)
+	if guarded, ok := errors.AsType[*guardedError](err); ok && p.Restores {
+		ch.stage, ch.remark = notApplied, cannotGoBack(o, guarded.cause)
+		return ch, nil
+	}
 	if err != nil || stage == inPlace {
 		return ch, err
 	}
@@ -125,6 +136,17 @@ func applyStep(ctx context.Context, c *cluster.Cluster, objects []*unstructured.
 	if err != nil {
 		return err
 	}
+	remarks := len(did.Remarks)
+	err = applyChanges(ctx, c, changes, did)
+	if !p.Restores || !apierrors.IsInvalid(err) { // only then, so that the usual rollback takes no further dry runs
+		return err
+	}
+	did.Remarks = did.Remarks[:remarks]
+	leaveIrreversible(ctx, c, changes)
+	return applyChanges(ctx, c, changes, did)
+}
+
+func applyChanges(ctx context.Context, c *cluster.Cluster, changes []change, did *Result) error {
 	wanted, displaced := map[stage][]*unstructured.Unstructured{}, map[stage][]*unstructured.Unstructured{}
 	for _, ch := range changes {
 		wanted[ch.stage] = append(wanted[ch.stage], ch.object)

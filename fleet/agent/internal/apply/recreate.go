@@ -44,23 +44,23 @@ func recreation(ctx context.Context, c *cluster.Cluster, wanted, live *unstructu
 		return inPlace, err
 	}
 	if why := guards.Keeps(cluster.RefOf(live).Wire(), false); why != "" {
-		return inPlace, fmt.Errorf("%s, and the object is not deleted because %s; undo the change, or add %s/%s to guards.allowDelete if its data may be lost",
-			cause, why, live.GetKind(), live.GetName())
+		return inPlace, &guardedError{cause, fmt.Sprintf("%s; undo the change, or add %s/%s to guards.allowDelete if its data may be lost",
+			why, live.GetKind(), live.GetName())}
 	}
 	if deletesClaims(live) && guards.Keeps(wire.Object{Kind: "PersistentVolumeClaim"}, false) != "" {
-		return inPlace, fmt.Errorf("%s, and the object is not deleted because its claims would go with it; "+
-			"set persistentVolumeClaimRetentionPolicy.whenDeleted to Retain in a release before, or add PersistentVolumeClaim to guards.allowDelete", cause)
+		return inPlace, &guardedError{cause, "its claims would go with it; " +
+			"set persistentVolumeClaimRetentionPolicy.whenDeleted to Retain in a release before, or add PersistentVolumeClaim to guards.allowDelete"}
 	}
 	if data, found, err := c.Cascade(guards).Takes(ctx, live); err != nil {
 		return inPlace, err
 	} else if found {
-		return inPlace, fmt.Errorf("%s, and the object is not deleted because %s would go with it; "+
-			"undo the change, or add %s to guards.allowDelete if its data may be lost", cause, data, data.Kind)
+		return inPlace, &guardedError{cause, fmt.Sprintf("%s would go with it; "+
+			"undo the change, or add %s to guards.allowDelete if its data may be lost", data, data.Kind)}
 	}
 	for _, key := range []string{takeover.LabelPrune, wire.ResourcePolicyAnnotation} {
 		if cluster.Marked(map[string]string{key: cluster.NeverDeleted[key]}, wanted, live) {
-			return inPlace, fmt.Errorf("%s, and the object is not deleted because it has %s: %s; undo the change, or remove that mark in a release before it",
-				cause, key, cluster.NeverDeleted[key])
+			return inPlace, &guardedError{cause, fmt.Sprintf("it has %s: %s; undo the change, or remove that mark in a release before it",
+				key, cluster.NeverDeleted[key])}
 		}
 	}
 	return when, nil

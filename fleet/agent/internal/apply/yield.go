@@ -37,7 +37,9 @@ func yield(ctx context.Context, c *cluster.Cluster, wanted, live *unstructured.U
 			}
 		}
 	case "apiextensions.k8s.io/CustomResourceDefinition":
+		remark, err = keepStoredVersions(wanted, live)
 		dropIfOwned(wanted, live, "spec", "conversion", "webhook", "clientConfig", "caBundle")
+		return remark, err
 	case "apiregistration.k8s.io/APIService":
 		dropIfOwned(wanted, live, "spec", "caBundle")
 	case "/PersistentVolumeClaim":

@@ -119,7 +119,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	}
 	w.watch.Follow(a.Name, now)
 	guards := recreationGuards(w.depot.Store, w.depot.Current().Apps, a, w.withFailedGuards(b.Guards, s), s.trial)
-	did, err := apply.Objects(ctx, s.c, objects, apply.Policy{Guards: guards, KeepData: s.keepsData(), Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
+	did, err := apply.Objects(ctx, s.c, objects, apply.Policy{Guards: guards, KeepData: s.keepsData(), Restores: s.restores(key), Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
 		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, pruningGuards(b.Guards, key, s.trial), false)
 		if p.held != "" {
 			return nil, err
@@ -147,6 +147,11 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	if err != nil {
 		return err
 	}
+	inUse, err := w.spareInUse(ctx, &p, objects, s.trial.Trying == key)
+	if err != nil {
+		return err
+	}
+	later, s.sparesInUse = append(later, inUse...), len(inUse) > 0
 	if err := w.prune(ctx, a.Name, &p, s); err != nil {
 		return err
 	}
@@ -224,7 +229,7 @@ func (w *Worker) putRight(ctx context.Context, app string, s *appState) error {
 	var did apply.Result
 	err := apply.AwaitTeam(ctx, s.c)
 	if err == nil {
-		did, err = apply.Objects(ctx, s.c, objects, apply.Policy{Guards: s.guards, KeepData: s.keepsData()})
+		did, err = apply.Objects(ctx, s.c, objects, apply.Policy{Guards: s.guards, KeepData: s.keepsData(), Restores: s.restores(s.done)})
 	}
 	if err != nil {
 		s.mu.Lock()

@@ -41,6 +41,7 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 	}
 	p = plan(mine, now, guards, removed)
 	p.removed, p.had, p.steps = s.teardown.key == "", old, map[cluster.Ref]apply.DeletionStep{}
+	p.live = map[cluster.Ref]wire.Manifest{}
 	left := slices.Concat(p.keep, p.delete)
 	live := make([]*unstructured.Unstructured, len(left))
 	for i, r := range left {
@@ -86,7 +87,7 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 			p.keep, kept = append(p.keep, r), append(kept, live[i].Object)
 		default:
 			candidates, leaving = append(candidates, r), append(leaving, live[i].Object)
-			p.steps[r] = apply.StepOf(live[i])
+			p.steps[r], p.live[r] = apply.StepOf(live[i]), live[i].Object
 		}
 	}
 	needed := retention.Needed(append(kept, users...), leaving, removed)

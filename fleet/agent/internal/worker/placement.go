@@ -28,6 +28,12 @@ const (
 // holds reports whether the active release stays even if it fails.
 func (s *appState) holds() bool { return s.progress.Hold || s.placement.reason == asUndo }
 
+// restores reports whether the release with this key is applied in place of a later one that must go.
+func (s *appState) restores(key string) bool {
+	ownRollback := s.trial != nil && s.trial.Bad != "" && records.KeyOf(s.trial.Good) == key && s.placement.key == s.trial.Bad
+	return ownRollback || s.placement.undoes != nil || s.placement.reason == asUndo
+}
+
 func (r activeReason) tentative() bool { return r == asStandIn || r == asLastResort }
 
 // reasonFor decides why the release with this key is active. undoes is the result of undoneBy, and search may be nil.

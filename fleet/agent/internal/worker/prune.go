@@ -226,6 +226,7 @@ type pruning struct {
 	removed     bool                               // the app as a whole goes
 	had         []cluster.Ref                      // all objects of the app
 	steps       map[cluster.Ref]apply.DeletionStep // of those in delete
+	live        map[cluster.Ref]wire.Manifest      // of those in delete
 	deferred    []cluster.Ref                      // those in delete that have to wait
 	spared      []cluster.Ref                      // those in delete that contain a terminating object
 	terminating []*unstructured.Unstructured

@@ -145,7 +145,7 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	switch {
 	case back:
 		st.State, st.Text = rolledBack(v, s.trial.Reason)
-		st.Text = withKept(st.Text, s.note)
+		st.Text = withKept(st.Text, message.Join(append([]string{s.note}, s.remarks...)...))
 	case s.held && v.State == wire.StateHealthy:
 		st.State, st.Text = wire.StateHeld, s.note
 	case v.State == wire.StateHealthy:
@@ -162,6 +162,10 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	case back:
 	case v.State == wire.StateHealthy:
 		err = w.passed(ctx, a, key, s)
+		if s.sparesInUse { // a full apply prunes
+			s.verified = time.Time{}
+			w.queue.Add(a.Name)
+		}
 	case v.State == wire.StateDegraded && (s.trial.Trying == key || s.trial.Watched(key)) && !s.holds():
 		return st, 0, w.goBack(ctx, a, key, v.Text, s, &st)
 	}

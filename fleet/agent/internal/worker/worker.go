@@ -121,6 +121,8 @@ type appState struct {
 	replaced sets.Set[string] // stuck pods that were deleted for that release
 	stale    atomic.Bool      // another app has changed configuration that this one reads
 
+	sparesInUse bool // objects that left the app stay until the release is healthy; see spareInUse
+
 	logs logState
 
 	teardown     teardown
