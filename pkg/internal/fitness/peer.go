@@ -160,7 +160,7 @@ func (p *peer) cause(now time.Time, recent Tally) Trouble {
 		return symptom("its processes hang", "switch the machine off and on; if this recurs, check its disk and memory")
 	}
 	return symptom("atoll does not answer there, or only at times",
-		"read atoll's log on that machine, and check its cable and its load; restart atoll or the machine")
+		"check its power and its cable; if the machine runs, read atoll's log, check its load, and restart atoll or the machine")
 }
 
 func symptom(cause, remedy string) Trouble {
