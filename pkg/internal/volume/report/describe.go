@@ -156,6 +156,8 @@ func (d description) assess() (api.State, *api.Problem) {
 			"nothing: another server takes over when the pod moves; if it does not, switch %s on", r.Owner)
 	case state == nil || state.Phase == engine.Stopped || state.Reason == "":
 		return api.Unavailable, problem(fmt.Sprintf("it is being opened on %s", r.Owner), "if this lasts, "+checkNode, r.Owner)
+	case state.Reason == engine.NoDatastore && state.Phase == engine.Blocked && !d.owner.Stalled: // usually over in milliseconds
+		return api.Degraded, problem(fmt.Sprintf("%s is recording a change of the copies", r.Owner), "if this lasts, "+checkNode, r.Owner)
 	case state.Reason == engine.NoDatastore:
 		return api.Unavailable, problem(fmt.Sprintf("writes wait until %s can record a change of the copies in the datastore", r.Owner), checkNode, r.Owner)
 	case state.Reason == engine.DiskFull:

@@ -81,6 +81,17 @@ func TestDescribe(t *testing.T) {
 			s.kill(2)
 			s.Quorum, s.engine.Phase, s.engine.Reason = false, engine.Blocked, engine.NoDatastore
 		}, []string{"unavailable false", "writes are stopped", "atoll member recover --last-survivor"}},
+		{"the loss of a copy is being recorded", func(s *scene) {
+			s.kill(2)
+			s.engine.Phase, s.engine.Reason = engine.Blocked, engine.NoDatastore
+		}, []string{"degraded false", "n1 is recording a change"}},
+		{"and a write has waited for that", func(s *scene) {
+			s.kill(2)
+			s.engine.Phase, s.engine.Reason = engine.Blocked, engine.NoDatastore
+			owner := s.Nodes["n1"].Volumes["v.1"]
+			owner.Stalled = true
+			s.Nodes["n1"].Volumes["v.1"] = owner
+		}, []string{"unavailable false", "writes wait until n1"}},
 		{"a survivor that is behind", func(s *scene) { s.survivor(engine.NoCurrentCopy, record.Marks{Promised: 3, Stamp: 3}) },
 			[]string{"unavailable false", "only the copy on n2 or n3", "atoll volume recover shop/db"}},
 		{"restored on the same disk", func(s *scene) { s.survivor(engine.Unverified, record.Marks{Promised: 9, Stamp: 9}) },
