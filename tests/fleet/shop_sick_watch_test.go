@@ -89,6 +89,9 @@ func (p *patient) suffer(s sickness) (r sickRecord) {
 	r.node, r.promise, r.began = p.node.Hostname(), node.Annotations[promiseAnnotation], time.Now()
 	p.logf("%s begins on %s; its peer is %s", s.name, r.node, p.peer.Hostname())
 	s.begin(p)
+	if s.creeps {
+		r.began = time.Now()
+	}
 
 	// Each watcher has its own goroutine and its own fields, because each may wait for a server that does not answer.
 	ctx, stop := context.WithCancel(p.t.Context())

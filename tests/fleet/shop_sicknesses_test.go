@@ -15,6 +15,9 @@ import (
 
 // sickness is a way in which one server fails while the other two are well.
 type sickness struct {
+	// creeps is set if begin takes long, and the server is sick only when it returns.
+	creeps bool
+
 	name    string
 	prepare func(*patient) // optional, while the shop is whole
 	begin   func(*patient)
@@ -74,7 +77,7 @@ func sicknesses() []sickness {
 		}},
 		{name: "disk-readonly", says: "read-only", begin: func(p *patient) { noError(p.t, p.node.FailDisk()); p.needsPowerCycle = true }},
 		{name: "disk-full", says: "is full", begin: func(p *patient) { p.keep(p.node.FillDisk, p.node.EmptyDisk) }, lasts: 45 * time.Second},
-		{name: "disk-inodes", says: "inodes", begin: func(p *patient) { p.keep(p.node.ExhaustInodes, p.node.FreeInodes) }, lasts: 45 * time.Second},
+		{name: "disk-inodes", says: "inodes", creeps: true, begin: func(p *patient) { p.keep(p.node.ExhaustInodes, p.node.FreeInodes) }, lasts: 45 * time.Second},
 
 		{name: "atoll-frozen", says: "atoll does not answer", begin: freeze(atollCommand)},
 		{name: "atoll-crashloop", says: "atoll does not answer", begin: (*patient).crashRepeatedly, lasts: 50 * time.Second},

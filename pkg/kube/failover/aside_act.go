@@ -125,10 +125,13 @@ func (c *Controller) evacuate(ctx context.Context, server string, mark unfit.Mar
 	ordered := func(p *corev1.Pod) bool { return stopped && slices.Contains(mark.Order.Pods, string(p.UID)) }
 	pods, _ := c.pods.List(labels.Everything()) // listers do not fail
 	pods = slices.DeleteFunc(pods, func(p *corev1.Pod) bool {
-		if ordered(p) {
-			return p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0
+		leaves := slices.Contains(mark.Leaving, string(p.UID))
+		if p.DeletionGracePeriodSeconds != nil && *p.DeletionGracePeriodSeconds == 0 {
+			// The API server deletes a pod in two writes. If the request ends between them, only the kubelet or another
+			// request finishes it, and this server's kubelet may be gone.
+			return len(p.Finalizers) > 0 || (!ordered(p) && !leaves)
 		}
-		return p.DeletionTimestamp != nil || !slices.Contains(mark.Leaving, string(p.UID))
+		return !ordered(p) && (p.DeletionTimestamp != nil || !leaves)
 	})
 	return eachPod(pods, func(p *corev1.Pod) error {
 		options := metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(p.UID))}
