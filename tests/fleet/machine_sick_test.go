@@ -83,7 +83,9 @@ func openSickMachine(t *testing.T) sickMachine {
 	debian, err := vm.Debian(t.Context(), cache)
 	noError(t, err)
 	d.shop = openShop(t, shopOptions{plainDisks: true, editFiles: placeByLabels(t)})
-	d.sales.patience.Store(int64(5 * time.Second)) // for the emulated processor
+	// Each sale makes PostgreSQL fork. At the usual rate that saturates the emulated processor, and the machine is unfit.
+	d.sales.patience.Store(int64(5 * time.Second))
+	d.sales.period.Store(int64(time.Second))
 	m := sickMachine{d, d.nodes[2]}
 	d.nodes = d.nodes[:2]
 	d.kill(m.node)
@@ -100,6 +102,7 @@ func openSickMachine(t *testing.T) sickMachine {
 	}
 	d.boot()
 	t.Cleanup(func() { d.guest.Kill() })
+	d.sh("systemctl set-environment GOGC=400") // the collector takes a third of the emulated processor otherwise
 	d.sh(fmt.Sprintf("echo 'vip: %s' >/etc/atoll/config.yaml", d.vip))
 	d.sh(fmt.Sprintf("INSTALL_ATOLL_SKIP_DOWNLOAD=true INSTALL_ATOLL_BIN_DIR=/usr/bin INSTALL_ATOLL_WAIT=900 ATOLL_TOKEN='%s' "+
 		"sh /opt/install.sh server --hub %s --hub-ca-file /etc/atoll/hub-ca.crt", d.token, d.hub.url()))
@@ -109,7 +112,7 @@ func openSickMachine(t *testing.T) sickMachine {
 // bringDatabase returns when the database has sold from the machine for a while, and the hub sees no trouble there.
 func (m sickMachine) bringDatabase() {
 	m.t.Helper()
-	var calm time.Time
+	var calm, reported time.Time
 	noError(m.t, tryFor(15*time.Minute, func() error {
 		time.Sleep(2 * time.Second)
 		err := m.moveDatabase()
@@ -121,6 +124,10 @@ func (m sickMachine) bringDatabase() {
 		err = errors.Join(err, last.err, hubErr)
 		if err != nil || calm.IsZero() {
 			calm = time.Now()
+		}
+		if err != nil && time.Since(reported) > time.Minute {
+			reported = time.Now()
+			m.logf("waiting for the database in the machine: %.300v", err)
 		}
 		if time.Since(calm) < steadyAfter {
 			return errors.Join(errors.New("the machine does not run the database steadily"), err)
