@@ -18,3 +18,10 @@ func (s *RolloutStatus) FailedEverywhere() bool {
 	}
 	return s.State != RolloutUndone && s.Failures > 0 && s.PeakHealthy <= s.Totals.RolledBack
 }
+
+// Untried reports whether the rollout changes something at sites, and none of them has had a result yet. Without waves
+// such a rollout is Done at once when its sites are offline.
+func (s *RolloutStatus) Untried() bool {
+	n := s.Totals
+	return n.Sites > 0 && n.Healthy == 0 && n.Failed == 0 && n.RolledBack == 0 && s.PeakHealthy == 0 && s.Failures == 0
+}

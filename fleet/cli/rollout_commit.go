@@ -47,7 +47,8 @@ func showCommit(c *cli.Context, s Streams, h *hubclient.Client, commit string) e
 		if err != nil || !search.wait {
 			return err
 		}
-		goal := waitGoal{wave: c.String("wave"), allApps: true}
+		goal := goalOf(c)
+		goal.allApps = true
 		return awaitRollouts(ctx, s.Err, goal, func() ([]*api.Rollout, error) { return readRollouts(ctx, h, names) })
 	})
 	if outcome != nil && !errors.Is(outcome, term.ErrProblems) {

@@ -32,18 +32,21 @@ func withRolloutWait(s Streams, command *cli.Command) *cli.Command {
 	command.Flags = append(command.Flags,
 		cmdline.Wait("first wait until the change is rolled out; the exit code is 3 if it is refused, stopped or replaced"),
 		&cli.StringFlag{Name: "wave", Usage: "with --wait: wait only until this `WAVE`, a name or a number from 1, has passed or awaits approval"},
+		&cli.BoolFlag{Name: "allow-untried", Usage: "with --wait: succeed although no site has tried the change, because all are offline or postponed"},
 		cmdline.Timeout(0))
 	command.Action = withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
 		switch {
 		case c.IsSet("wave") && !c.Bool("wait"):
 			return argument.Wrong(remedy.Wrap(errors.New("--wave says how long to wait"), "add --wait"))
+		case c.IsSet("allow-untried") && !c.Bool("wait"):
+			return argument.Wrong(remedy.Wrap(errors.New("--allow-untried says how long to wait"), "add --wait"))
 		case commitPattern.MatchString(name):
 			return showCommit(c, s, h, name)
 		case !c.Bool("wait"):
 			return show(c)
 		}
 		err := cmdline.WithinTimeout(c, func(ctx context.Context) error {
-			return awaitRollouts(ctx, s.Err, waitGoal{wave: c.String("wave")}, func() ([]*api.Rollout, error) { return readRollouts(ctx, h, []string{name}) })
+			return awaitRollouts(ctx, s.Err, goalOf(c), func() ([]*api.Rollout, error) { return readRollouts(ctx, h, []string{name}) })
 		})
 		if err != nil && !errors.Is(err, term.ErrProblems) {
 			return err
@@ -90,6 +93,23 @@ func pollHub[T any](ctx context.Context, read func() (T, error), judge func(T) (
 type waitGoal struct {
 	wave    string // "" is the last
 	allApps bool   // a rollout must not lose an app to a later change on the way
+	untried bool   // no site need have tried the change
+}
+
+func goalOf(c *cli.Context) waitGoal {
+	return waitGoal{wave: c.String("wave"), untried: c.Bool("allow-untried")}
+}
+
+// lostApps returns the apps whose replacement keeps a rollout from ever reaching the goal.
+func (g waitGoal) lostApps(r *api.Rollout) []string {
+	st := &r.Status
+	unfinished := st.State != api.RolloutDone
+	untried := st.Untried() && !g.untried
+	allReplaced := len(st.Replaced) >= len(r.Spec.Apps)
+	if (g.allApps && (unfinished || untried)) || (untried && !unfinished && allReplaced) {
+		return slices.Sorted(maps.Keys(st.Replaced))
+	}
+	return nil
 }
 
 // awaitRollouts waits until all rollouts have reached a goal. It returns term.ErrProblems as soon as one cannot.
@@ -102,19 +122,23 @@ func awaitRollouts(ctx context.Context, log io.Writer, goal waitGoal, read func(
 		}
 		done, stopped := true, false
 		for _, r := range rollouts {
+			passed := hasPassed(r, goal.wave)
 			if slices.Contains(stoppedStates, r.Status.State) {
-				stopped = true
-			} else if hasPassed(r, goal.wave) {
+				stopped, passed = true, false
+			} else if passed && (goal.untried || !r.Status.Untried()) {
 				continue
 			}
-			if goal.allApps && len(r.Status.Replaced) > 0 && r.Status.State != api.RolloutDone {
-				for _, app := range slices.Sorted(maps.Keys(r.Status.Replaced)) {
+			if lost := goal.lostApps(r); len(lost) > 0 {
+				for _, app := range lost {
 					fmt.Fprintf(log, "%s: %s is replaced by %s\n", r.Name, app, r.Status.Replaced[app])
 				}
 				return false, term.ErrProblems
 			}
 			done = false
 			line := rolloutLine(hubapi.Rollout{Name: r.Name, State: r.Status.State, Message: r.Status.Message})
+			if passed {
+				line += "\nwaiting until a site has tried " + r.Name + "; --allow-untried does not wait for that"
+			}
 			if line != shown[r.Name] && r.Status.State != "" {
 				shown[r.Name] = line
 				fmt.Fprintln(log, line)

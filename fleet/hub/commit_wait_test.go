@@ -167,3 +167,27 @@ func TestWaitForOneCommitAmongOthers(t *testing.T) {
 	finish(3, "till is replaced by "+f.platform.release())
 
 }
+
+func TestSuccessNeedsASite(t *testing.T) {
+	c := fleetClone(t, "untried")
+	push := func(text string) (commit, release string) {
+		commit = c.commitHash(map[string]string{"till/app.yaml": "{}\n", "till/config.yaml": teamConfig(text)})
+		return commit, c.release()
+	}
+	nowhere, _ := push("till-1")
+	expectWait(t, 0, "Done", nowhere)
+
+	makeSite(t, "untried-dark", "hills")
+	first, name := push("till-2")
+	expectCommand(t, 1, "--allow-untried", "rollout", "show", name, "--wait", "--timeout", "5s")
+	expectWait(t, 0, "1 offline", first, "--allow-untried")
+	expectCommand(t, 2, "add --wait", "rollout", "show", first, "--allow-untried")
+	finishCommit, finishRollout := startWait(t, first, "until a site has tried"), startWait(t, name, "until a site has tried")
+	second, successor := push("till-3")
+	finishCommit(3, "till is replaced by "+successor)
+	finishRollout(3, "till is replaced by "+successor)
+
+	finish := startWait(t, second, "until a site has tried")
+	simulate(t, "untried", 1)
+	finish(0, "1 healthy")
+}

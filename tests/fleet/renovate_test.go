@@ -151,7 +151,7 @@ func TestScriptingPage(t *testing.T) {
 	simulate(h, "shop", 1)
 	w := newWorktree(h, "ann")
 	w.commit("first", first())
-	h.atoll("fleet", "rollout", "show", "--wait", w.push())
+	h.atoll("fleet", "rollout", "show", "--wait", "--allow-untried", w.push())
 	noError(t, os.Symlink(h.caFile(), home+"/hub-ca.crt"))
 	noError(t, os.WriteFile(home+"/list.mjs", []byte(manualBlock("scripting.md", "js")), 0o600))
 	out := runManual(t, home, manualBlock("scripting.md", "sh")+"./node list.mjs", "HUB="+h.url(), "ATOLL_FLEET_TOKEN="+h.atoll("fleet", "user", "create", "ann"))

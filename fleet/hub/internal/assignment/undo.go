@@ -135,7 +135,7 @@ func (r *Rollout) Record(step Step) {
 	heldEdit := r.Policy.Hold && r.EditedSite() != ""
 	// After an undo, the counts describe the undo's target and not this release.
 	if !r.Policy.Undo && !heldEdit {
-		r.PeakHealthy = max(r.PeakHealthy, r.Status.Totals.Healthy-r.Status.Unaffected.Healthy)
+		r.PeakHealthy = max(r.PeakHealthy, r.Status.Totals.Healthy)
 	}
 }
 

@@ -29,6 +29,9 @@ func TestJudge(t *testing.T) {
 		failed     = api.RolloutStatus{State: api.RolloutDone, Failures: 3}
 		partly     = api.RolloutStatus{State: api.RolloutRunning, Replaced: map[string]string{"a": "later"}}
 		partlyDone = api.RolloutStatus{State: api.RolloutDone, Replaced: partly.Replaced}
+		offline    = api.RolloutStatus{State: api.RolloutDone, Totals: api.SiteCounts{Sites: 2, Unreachable: 2}}
+		oneBack    = api.RolloutStatus{State: api.RolloutDone, Totals: api.SiteCounts{Sites: 2, Healthy: 1, Unreachable: 1}}
+		neverTried = api.RolloutStatus{State: api.RolloutDone, Totals: offline.Totals, Replaced: partly.Replaced}
 	)
 	for name, row := range map[string]struct {
 		moments [][]api.RolloutStatus
@@ -42,6 +45,9 @@ func TestJudge(t *testing.T) {
 		"replaced when done":          {[][]api.RolloutStatus{{done}, {partlyDone}, nil}, "Done"},
 		"a window, then a late site":  {[][]api.RolloutStatus{{staged}, {done}, {staged}}, "RollingOut Done"},
 		"a late halt":                 {[][]api.RolloutStatus{{done}, {halted}, nil}, "Done Halted"},
+		"all sites are offline":       {[][]api.RolloutStatus{{offline}}, "RollingOut"},
+		"the first site returns":      {[][]api.RolloutStatus{{offline}, {oneBack}, {offline}}, "RollingOut Done"},
+		"replaced while offline":      {[][]api.RolloutStatus{{offline}, {neverTried}}, "RollingOut Replaced"},
 		"no halt rule":                {[][]api.RolloutStatus{{failed}}, "Failed"},
 		"deleted while it rolled out": {[][]api.RolloutStatus{{running}, nil}, "RollingOut Replaced"},
 	} {

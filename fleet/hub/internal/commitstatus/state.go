@@ -65,6 +65,7 @@ func judge(was api.ReportedCommit, rollouts []*api.Rollout) api.ReportedCommit {
 func outcomeOf(r *api.Rollout, wasDone bool) outcome {
 	st := &r.Status
 	unsettled := st.Totals.Waiting + st.Totals.Staging + st.Totals.Staged + st.Totals.Changing
+	untried := st.Untried() && !wasDone
 	switch {
 	case st.State == api.RolloutHalted:
 		return outcome{api.CommitHalted, "is halted" + inWave(st)}
@@ -72,16 +73,22 @@ func outcomeOf(r *api.Rollout, wasDone bool) outcome {
 		return outcome{api.CommitUndone, "is undone"}
 	case st.State == api.RolloutSuperseded, st.State != api.RolloutDone && len(st.Replaced) > 0 && !wasDone:
 		return outcome{api.CommitReplaced, "was replaced by a later change before it finished"}
+	case untried && len(st.Replaced) > 0:
+		return outcome{api.CommitReplaced, "was replaced by a later change before any site had tried it"}
 	case st.State == api.RolloutHeld:
 		return outcome{api.CommitRollingOut, "is held" + inWave(st)}
 	case st.State == api.RolloutAwaitingApproval:
 		return outcome{api.CommitRollingOut, "awaits approval" + inWave(st)}
 	case st.State != api.RolloutDone, unsettled > 0 && !wasDone && len(st.Replaced) == 0:
 		return outcome{api.CommitRollingOut, "is rolling out" + inWave(st)}
+	case untried:
+		return outcome{api.CommitRollingOut, "waits for a site to try it"}
 	case st.FailedEverywhere(): // without a halt rule, such a rollout is Done
 		return outcome{api.CommitFailed, "is healthy at no site"}
 	case st.Failures > 0:
 		return outcome{api.CommitDone, "is done, but failed at " + prose.Count(st.Failures, "site")}
+	case st.Totals.Sites == 0 && st.PeakHealthy == 0:
+		return outcome{api.CommitDone, "is done, and changes no site"}
 	}
 	return outcome{api.CommitDone, "is done"}
 }
