@@ -1,6 +1,10 @@
 package trade
 
-import "github.com/atollhq/atoll/pkg/status"
+import (
+	"slices"
+
+	"github.com/atollhq/atoll/pkg/status"
+)
 
 // Sickness is what ails a server that is not simply down. The zero value means that nothing does.
 type Sickness struct {
@@ -22,7 +26,7 @@ func (s Sickness) Describe(server string) (text, remedy string) {
 	case !s.Aside:
 		text = server + " is unwell: " + s.Cause
 	case s.Recovering:
-		text = server + " works again, and stays set aside for a while; the cause was: " + s.Cause
+		text = server + " passes its checks for now, and stays set aside for a while; the cause was: " + s.Cause
 		remedy = "wait; if this recurs, " + remedy
 	case s.Moved:
 		text += "; its pods move to other nodes"
@@ -41,6 +45,11 @@ func (f Facts) sicknessReasons() (out []reason) {
 		}
 		r := status.TradeReason{Cause: status.ServerUnfit, Names: []string{s.Name}}
 		r.Text, r.Remedy = s.Sickness.Describe(s.Name)
+		// The usual remedies end in a restart or a replacement, which would now cost the site its quorum.
+		lost := slices.IndexFunc(f.Servers, func(other Server) bool { return other.Name != s.Name && !other.Working && !other.Learner })
+		if lost >= 0 && s.Working {
+			r.Remedy = "first bring " + f.Servers[lost].Name + " back, and keep " + s.Name + " running until then; after that, " + r.Remedy
+		}
 		out = append(out, reason{TradeReason: r})
 	}
 	return out

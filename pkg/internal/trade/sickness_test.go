@@ -22,3 +22,13 @@ func TestASickServerIsTheCauseOfAFailingCheck(t *testing.T) {
 		t.Errorf("the verdict says %q", text)
 	}
 }
+
+func TestTheRemedyKeepsAServerThatQuorumNeeds(t *testing.T) {
+	sickness := trade.Sickness{Cause: "its disk is slow", Remedy: "replace the machine"}
+	verdict := trade.Decide(trade.Facts{
+		ExpectedServers: 3, Servers: []trade.Server{{Name: "n1"}, {Name: "n2", Working: true, Sickness: sickness}, {Name: "n3", Working: true}},
+	})
+	if remedy := verdict.Cause().Remedy; !strings.HasPrefix(remedy, "first bring n1 back, and keep n2 running") {
+		t.Errorf("the remedy is %q", remedy)
+	}
+}
