@@ -42,8 +42,8 @@ type Standing struct {
 	Impaired bool
 	// Sound means that the server does about as well as its peers at this moment.
 	Sound bool
-	// Troubled means that the server's own checks have failed for a while, whatever its peers' do, or that it has a
-	// Suspicion.
+	// Troubled means that the server's own checks have failed for a while, whatever its peers' do, or fail in fits, or
+	// that it has a Suspicion.
 	Troubled bool
 	Trouble  Trouble
 	// Figures says, for the log, how a server that is not sound compares in the recent window.
@@ -137,7 +137,8 @@ func (v views) judge(subject string, servers []Server) (s Standing) {
 	if witnesses > 0 && !s.Sound {
 		s.Figures = recent.String()
 	}
-	s.Troubled = failing && hindered >= recentLimit && !s.Trouble.Symptom
+	inFits := recent.troubled > 0 && long.worseAtWork(recentLimit)
+	s.Troubled = ((failing && hindered >= recentLimit) || inFits) && !s.Trouble.Symptom
 	if !failing || witnesses < len(servers)-1 {
 		return s
 	}

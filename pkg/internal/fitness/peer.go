@@ -136,7 +136,7 @@ func (p *peer) record(now time.Time) Record {
 		Recent: p.tally(now, recentWindow), Long: p.tally(now, longWindow), Stopped: p.stopped,
 		Failing: last.missed()+last.Excused+last.Hindered > 0,
 	}
-	if r.Failing {
+	if r.Failing || r.Recent.Troubled > 0 {
 		r.Trouble = p.cause(now, r.Recent)
 	}
 	return r

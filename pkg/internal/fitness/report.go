@@ -33,13 +33,18 @@ func (m *Monitor) Stopping(ctx context.Context) {
 	}
 }
 
-// worst returns the first failure of the checks, or else the first delay, and the longest time that a check takes.
+// explainedDelay is how many times its own delay a starved CPU may hold up another check.
+const explainedDelay = 10
+
+// worst returns the first failure of the checks, or else the first delay that explains the later ones, and the longest
+// time that a check takes.
 func worst(checks []*Check) (first Trouble, longest time.Duration) {
 	for _, check := range checks {
 		trouble, took := check.Result()
 		longest = max(longest, took)
 		failed := trouble.Exists() && trouble.Delay == 0 && !trouble.Symptom
-		if !first.Exists() || (failed && first.Delay > 0) {
+		worse := failed || trouble.Delay > explainedDelay*first.Delay
+		if !first.Exists() || (worse && first.Delay > 0) {
 			first = trouble
 		}
 	}

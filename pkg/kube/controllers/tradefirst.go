@@ -24,6 +24,7 @@ import (
 	"k8s.io/kubernetes/pkg/scheduler/framework/preemption"
 	"k8s.io/utils/ptr"
 
+	"github.com/atollhq/atoll/pkg/internal/fitness/unfit"
 	"github.com/atollhq/atoll/pkg/internal/needed"
 )
 
@@ -103,7 +104,7 @@ func (p *tradeFirst) occupancy(nodes []fwk.NodeInfo) (site occupancy) {
 	for _, info := range nodes {
 		node := info.Node()
 		down := slices.ContainsFunc(node.Status.Conditions, unready)
-		site.nodeMissing = site.nodeMissing || down || node.Spec.Unschedulable
+		site.nodeMissing = site.nodeMissing || down || node.Spec.Unschedulable || unfit.Aside(node)
 		if down {
 			continue
 		}

@@ -33,7 +33,7 @@ const stuckAfter = 30 * time.Second
 type occupancy struct {
 	assigned    []workloadPod
 	nominated   []workloadPod // wait for their victims to terminate
-	nodeMissing bool          // a node is down or cordoned
+	nodeMissing bool          // a node is down, cordoned or set aside
 }
 
 // limitFor returns the highest rank that a needed pod may preempt, and what to say if that makes no room.

@@ -192,6 +192,31 @@ func TestCommonTroubleMovesNothing(t *testing.T) {
 	}
 }
 
+func TestADiskThatStallsInFitsIsNamedWithinAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t, 1)
+		x := m.database()
+		witness := m.machines[(slices.Index(m.machines, x)+1)%len(m.machines)]
+		for fit := range 6 {
+			m.set(x, faults{flush: 5 * s})
+			time.Sleep(3 * s)
+			m.set(x, faults{})
+			time.Sleep(12 * s)
+			standing := witness.monitor.Standings()[x.name]
+			if fit >= 3 && (!standing.Troubled || !strings.Contains(standing.Trouble.Cause, "disk")) {
+				t.Errorf("between two fits, after %d s: %+v", 15*(fit+1), standing)
+			}
+		}
+	})
+}
+
+func TestAHungDiskIsNotBlamedOnABusyCPU(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t, 1)
+		m.suffer(sickness{"both", "disk is slow", 20 * s, lasting(faults{flush: time.Hour, cpu: 400 * time.Millisecond})}, m.database())
+	})
+}
+
 func TestOneCrashMovesNoPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel(t, 1)
