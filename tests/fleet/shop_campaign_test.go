@@ -87,6 +87,9 @@ func (c conditions) rightCause(t api.SiteTrade) bool {
 		return t.Cause == wire.CauseNoQuorum
 	case len(c.hurt) == 0 && c.refusesSales():
 		return t.Cause == "CheckFailed"
+	case t.Cause == "ServerUnfit":
+		hurt := slices.Collect(maps.Keys(c.hurt))
+		return slices.ContainsFunc(hurt, func(n *lab.Node) bool { return strings.HasPrefix(t.Text, n.Hostname()+" ") })
 	}
 	return slices.Contains([]string{"VolumeUnavailable", "AppStopped", "CheckFailed"}, t.Cause)
 }
@@ -115,6 +118,7 @@ type campaign struct {
 // Random power cuts, replacements, cuts, restarts, sicknesses, good, bad and overlapping releases of three owners,
 // outages of the payment provider, maintenance, recoveries and restores.
 // ATOLL_STEPS is their number and ATOLL_SEED selects them. ATOLL_CAMPAIGN_FOR ends the campaign early, after a duration.
+// ATOLL_CAMPAIGN_WITHOUT lists kinds of step to leave out, such as the long "maintenance,restore".
 func TestShopCampaign(t *testing.T) {
 	tier.Soak(t, 20*time.Minute)
 	steps, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_STEPS"), "200"))
@@ -275,6 +279,9 @@ func (c *campaign) draw(done map[string]int) (step, *lab.Node) {
 	for _, s := range c.steps() {
 		if done[s.name] == 0 {
 			s.weight += 8
+		}
+		if slices.Contains(strings.Split(os.Getenv("ATOLL_CAMPAIGN_WITHOUT"), ","), s.name) {
+			continue
 		}
 		if slices.ContainsFunc(c.nodes, s.when) && (c.patient == nil || s.fitsSickness()) {
 			urn = append(urn, slices.Repeat([]step{s}, s.weight)...)
