@@ -123,8 +123,8 @@ func create(ctx context.Context, strategy rest.RESTCreateStrategy, o runtime.Obj
 	}
 	ctx = request.WithNamespace(ctx, m.GetNamespace())
 	rest.FillObjectMetaSystemFields(m)
-	if service, ok := o.(*core.Service); ok && service.Spec.ClusterIP != "" && len(service.Spec.ClusterIPs) == 0 {
-		service.Spec.ClusterIPs = []string{service.Spec.ClusterIP} // as the registry does when it reserves addresses, before it validates
+	if service, ok := o.(*core.Service); ok {
+		reserve(&service.Spec)
 	}
 	strategy.PrepareForCreate(ctx, o)
 	errs := strategy.Validate(ctx, o)
@@ -150,4 +150,15 @@ func pathSegment(name string, prefix bool) []string {
 		return content.IsPathSegmentPrefix(name)
 	}
 	return content.IsPathSegmentName(name)
+}
+
+// reserve fills in what the registry allocates for a Service before it validates.
+func reserve(spec *core.ServiceSpec) {
+	if spec.ClusterIP != "" && len(spec.ClusterIPs) == 0 {
+		spec.ClusterIPs = []string{spec.ClusterIP}
+	}
+	local := spec.ExternalTrafficPolicy == core.ServiceExternalTrafficPolicyLocal
+	if spec.Type == core.ServiceTypeLoadBalancer && local && spec.HealthCheckNodePort == 0 {
+		spec.HealthCheckNodePort = 30000 // any port
+	}
 }

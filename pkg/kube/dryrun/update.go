@@ -170,6 +170,7 @@ func withoutSchemas(object map[string]any) map[string]any {
 	}
 	object, spec, versions = maps.Clone(object), maps.Clone(spec), slices.Clone(versions)
 	object["spec"], spec["versions"] = spec, versions
+	delete(spec, "conversion") // may change too, and a site leaves out a placeholder for the webhook's CA
 	for i, v := range versions {
 		if version, ok := v.(map[string]any); ok {
 			version = maps.Clone(version)
