@@ -1,97 +1,299 @@
 package agent_test
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"time"
+
+	"golang.org/x/sync/errgroup"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/rest"
+	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
-// definition is the CRD of Scale in a group of the test's own.
-func (s *shop) definition(versions ...string) wire.Manifest {
-	return s.manifest(`{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: scales.NS.example},
-  spec: {group: NS.example, scope: Namespaced, names: {kind: Scale, plural: scales}, versions: [%s]}}`, strings.Join(versions, ", "))
+// situation is a step between two releases of one app. testdata/situations/README.md explains the keys.
+type situation struct {
+	Name, About, Source    string
+	App, Guards            map[string]any
+	From, To               []wire.Manifest
+	Before, Between, After []outsideStep
+	State                  wire.State
+	Says                   string
+	Stays, Recreated       []string
+	Want, Always, Back     []objectCheck
+	Runs                   map[string]int
+	Deadline               metav1.Duration
+	OneWay                 bool
 }
 
-func scaleVersion(name, storage, moreFields string) string {
-	return "{name: " + name + ", served: true, storage: " + storage + ", schema: {openAPIV3Schema: {type: object, properties: " +
-		"{spec: {type: object, properties: {" + moreFields + " size: {type: integer}}}}}}}"
+const (
+	situationPrefix = "sit-"
+	// refusedByHub is the state of a situation whose second release reaches no site.
+	refusedByHub wire.State = "refused"
+)
+
+// TestSituations plays what Flux, Argo CD, Fleet and Helm have met, through the hub's renderer and a real API server.
+func TestSituations(t *testing.T) {
+	controllers := startFakeControllers(t, useAPI(t))
+	var playing errgroup.Group
+	playing.SetLimit(4) // they mostly wait
+	for _, file := range checktest.Must(filepath.Glob("testdata/situations/*.yaml")) {
+		var all []situation
+		merged := checktest.Must(yaml.YAMLToJSON(checktest.Must(os.ReadFile(file)))) // the strict parser refuses merge keys
+		checktest.NoError(t, yaml.UnmarshalStrict(merged, &all))
+		for _, written := range all {
+			playing.Go(func() error {
+				t.Run(written.Name, func(t *testing.T) { openPlay(t, written, controllers).run() })
+				return nil
+			})
+		}
+	}
+	checktest.NoError(t, playing.Wait())
 }
 
-func (s *shop) judgedWith(ok string, objects ...wire.Manifest) wire.Bundle {
-	b := judged(s.name, ok)
-	b.Objects, b.Progress.Deadline = append(b.Objects, objects...), 3*time.Second
+// play is a shop in one situation.
+type play struct {
+	*shop
+	situation
+	controllers *fakeControllers
+	wire        *cuttableWire
+	releases    int
+	before      render.Index
+}
+
+func openPlay(t *testing.T, written situation, controllers *fakeControllers) *play {
+	hub := agenttest.Start(t)
+	p := &play{shop: openShopAt(t, 0, hub, hub.Roots), controllers: controllers, wire: &cuttableWire{}}
+	p.name = situationPrefix + written.Name
+	p.token = hub.Token(t, p.name)
+	text := strings.ReplaceAll(string(checktest.Must(yaml.Marshal(written))), "NS", p.name)
+	checktest.NoError(t, yaml.Unmarshal([]byte(text), &p.situation))
+	if written.To == nil {
+		p.To = p.From
+	}
+	p.State = cmp.Or(p.State, wire.StateHealthy)
+
+	api := *p.api
+	api.config = rest.CopyConfig(api.config)
+	api.config.Wrap(p.wire.wrap)
+	p.api = &api
+	t.Cleanup(p.removeAll) // after the agent has stopped
+	p.create(agenttest.Namespace(p.name))
+	p.serviceAccount()
+	p.boxes = []*box{{dir: t.TempDir()}}
+	p.boxes[0].leads.Store(1)
+	p.start(p.boxes[0], 0)
+	return p
+}
+
+func (p *play) run() {
+	p.t.Log(p.About, p.Source)
+	p.do(p.Before)
+	p.await(p.release(p.render(p.From, false)), wire.StateHealthy, "")
+	p.do(p.Between)
+	if p.State == refusedByHub {
+		_, err := p.tryRender(p.To, true)
+		if err == nil || !strings.Contains(err.Error(), p.Says) {
+			p.t.Errorf("the hub says %v, want a refusal with %q", err, p.Says)
+		}
+		return
+	}
+
+	// What others do afterwards cannot be done twice, so such a situation gets its restart on the only way forwards.
+	repeatable := p.State == wire.StateHealthy && len(p.After) == 0 && !p.OneWay
+	uids, written := p.uids(), p.wire.writes.Load()
+	stopWatching := p.watchAlways()
+	d := p.forwards(map[bool]int64{false: 2}[repeatable])
+	stopWatching()
+	if p.State != wire.StateHealthy {
+		if p.State == wire.StateRolledBack {
+			p.wantRelease(p.From, p.To, uids)
+		}
+		p.check(p.Want)
+		p.wantRuns()
+		return
+	}
+	p.wantRelease(p.To, p.From, uids)
+	p.check(p.Want)
+	p.wantRuns()
+	written = p.wire.writes.Load() - written
+	if p.OneWay {
+		return
+	}
+
+	p.t.Log("rollback")
+	uids = p.uids()
+	p.patch(p.marker(), "test", `{metadata: {annotations: {broken: "yes"}}}`)
+	p.await(d, wire.StateRolledBack, "")
+	p.wantRelease(p.From, p.To, uids)
+	p.check(p.Back)
+	if !repeatable {
+		return
+	}
+
+	p.t.Log("forwards again, with a restart halfway")
+	p.patch(p.marker(), "test", `{metadata: {annotations: {broken: null}}}`)
+	uids, p.Says = p.uids(), ""
+	p.forwards((written + 1) / 2)
+	p.wantRelease(p.To, p.From, uids)
+
+	p.t.Log("the same objects once more")
+	versions := p.versions()
+	p.await(p.release(p.render(p.To, true)), wire.StateHealthy, "")
+	if now := p.versions(); !maps.Equal(now, versions) {
+		p.t.Errorf("unchanged objects were written: %v, then %v", versions, now)
+	}
+}
+
+// forwards releases the second set of objects, and restarts the agent after that many writes, unless cutAfter is 0.
+func (p *play) forwards(cutAfter int64) wire.Desired {
+	b := p.render(p.To, true)
+	if cutAfter > 0 {
+		p.wire.cutAt.Store(p.wire.writes.Load() + cutAfter)
+	}
+	d := p.release(b)
+	if cutAfter > 0 || len(p.After) > 0 {
+		p.awaitQuiet(d)
+	}
+	if cutAfter > 0 {
+		p.boxes[0].stop()
+		p.wire.cutAt.Store(0)
+		p.start(p.boxes[0], 0)
+	}
+	if len(p.After) > 0 {
+		p.awaitQuiet(d)
+		p.do(p.After)
+	}
+	p.await(d, p.State, p.Says)
+	if p.State == wire.StateProgressing {
+		time.Sleep(time.Second) // twice as long as a release needs to pass
+		p.await(d, p.State, p.Says)
+	}
+	return d
+}
+
+// awaitQuiet returns when the site has taken a release up, and has reached the cut or written nothing for a second.
+func (p *play) awaitQuiet(d wire.Desired) {
+	last, since := p.wire.writes.Load(), time.Now()
+	p.eventually("the agent pauses", func() bool {
+		st, _ := p.hub.State(p.name, p.name)
+		if now := p.wire.writes.Load(); now != last || st.Wanted != d.Apps[0].Bundle || st.State == wire.StatePending {
+			last, since = now, time.Now()
+		}
+		return p.wire.isCut() || time.Since(since) > time.Second
+	})
+}
+
+func (p *play) await(d wire.Desired, state wire.State, says string) {
+	p.t.Helper()
+	p.eventually(fmt.Sprintf("%s with %q", state, says), func() bool {
+		st, _ := p.hub.State(p.name, p.name)
+		if st.Wanted != d.Apps[0].Bundle {
+			return false
+		}
+		if st.State == wire.StateRolledBack && state != st.State {
+			p.t.Fatalf("want %s, but: %s", state, st.Text)
+		}
+		return st.State == state && strings.Contains(st.Text, says)
+	})
+}
+
+// marker makes each release differ, and carries the annotation by which the test fails a release.
+func (p *play) marker() wire.Manifest {
+	return agenttest.ConfigMap(p.name, "marker", map[string]any{"release": fmt.Sprint(p.releases)})
+}
+
+func (p *play) render(objects []wire.Manifest, second bool) wire.Bundle {
+	p.t.Helper()
+	b, err := p.tryRender(objects, second)
+	if err != nil {
+		p.t.Fatalf("the hub refuses: %v", err)
+	}
 	return b
 }
 
-func TestRollbackKeepsAStoredVersion(t *testing.T) {
-	s := openShop(t, 1)
-	first := s.definition(scaleVersion("v1", "true", ""))
-	good := s.judgedWith("yes", first)
-	s.applied(s.release(good))
-	d := s.release(s.judgedWith("no", s.definition(scaleVersion("v1", "false", ""), scaleVersion("v2", "true", ""))))
-	s.reports(d, wire.StateRolledBack, "keeps v2, which status.storedVersions lists")
-	versions := s.field(first, "spec", "versions")
-	if s.till() != "yes" || strings.Index(versions, "storage:true") > strings.Index(versions, "name:v2") {
-		t.Errorf("the till says %q, and the versions are %s", s.till(), versions)
+func (p *play) tryRender(objects []wire.Manifest, second bool) (wire.Bundle, error) {
+	p.releases++
+	guards := map[string]any{"maxDeletePercent": 100}
+	maps.Copy(guards, p.Guards)
+	app := map[string]any{"namespace": p.name, "path": "chart", "guards": guards}
+	maps.Copy(app, p.App)
+	for _, step := range p.Before {
+		if kind, _, _ := unstructured.NestedString(step.Create, "spec", "names", "kind"); kind != "" {
+			app["apiVersions"] = []string{p.name + ".example/v1/" + kind}
+		}
 	}
-	s.restart(0, 0)
-	s.reports(s.release(good), wire.StateHealthy, "keeps v2")
+	files := fstest.MapFS{
+		"fleet.yaml":                 {Data: []byte("fleet: 1")},
+		p.name + "/app.yaml":         {Data: checktest.Must(yaml.Marshal(app))},
+		p.name + "/chart/Chart.yaml": {Data: []byte("apiVersion: v2\nname: shop\nversion: 1.0.0")},
+	}
+	// Only an app with a workload is watched once it is healthy, and so can still be made to roll back.
+	for i, o := range append(slices.Clone(objects), p.marker(), p.workload("Deployment", "marker", "", "")) {
+		files[fmt.Sprintf("%s/chart/templates/%02d.yaml", p.name, i)] = &fstest.MapFile{Data: checktest.Must(yaml.Marshal(o))}
+	}
+	before, deadline := p.before, cmp.Or(p.Deadline.Duration, 2*time.Minute)
+	if second && p.State == wire.StateRolledBack { // the site has to cope, also where the hub would have foreseen it
+		before, deadline = render.Index{}, 5*time.Second
+	}
+	_, result, findings := (&render.Renderer{}).Check(p.t.Context(), files, []render.Site{{Name: p.name}}, before)
+	if len(findings) > 0 {
+		return wire.Bundle{}, fmt.Errorf("%v", findings)
+	}
+	p.before = result.Index()
+	b := checktest.Must(wire.DecodeBundle(result.Bundles[result.Variants[0].Digest]))
+	b.Progress.Deadline = deadline
+	if second {
+		const broken = `has(object.metadata.annotations) && "broken" in object.metadata.annotations`
+		b.Health = append(b.Health, wire.HealthRule{Name: "marker", CEL: &wire.CELRule{
+			APIVersion: "v1", Kind: "ConfigMap", Namespace: p.name, Name: "marker", Healthy: "!(" + broken + ")", Failed: broken,
+		}})
+	}
+	return *b, nil
 }
 
-func TestRollbackGoesPastAnObjectThatCannotGoBack(t *testing.T) {
-	s := openShop(t, 1)
-	prices := func(keys string) wire.Manifest {
-		return s.manifest(`{apiVersion: v1, kind: ConfigMap, metadata: {name: prices, namespace: NS}, %s}`, keys)
-	}
-	s.applied(s.release(s.judgedWith("yes", prices("data: {tea: cheap}"))))
-	d := s.release(s.judgedWith("no", prices("immutable: true, data: {tea: dear}")))
-	s.reports(d, wire.StateRolledBack, "/prices is not restored: ")
-	if s.till() != "yes" {
-		t.Errorf("the till says %q", s.till())
+func (p *play) wantRuns() {
+	for job, want := range p.Runs {
+		p.eventually("the Job "+job+" runs", func() bool { return p.controllers.runs(p.name, job) >= want })
+		if got := p.controllers.runs(p.name, job); got != want {
+			p.t.Errorf("the Job %s has run %d times, want %d", job, got, want)
+		}
 	}
 }
 
-func TestAnObjectChangesItsAPIVersion(t *testing.T) {
-	s := openShop(t, 1)
-	crd := s.definition(scaleVersion("v1alpha1", "false", ""), scaleVersion("v1", "true", "mode: {type: string, default: plain},"))
-	scale := func(version string, size int) wire.Manifest {
-		return s.manifest(`{apiVersion: NS.example/%s, kind: Scale, metadata: {name: deli, namespace: NS}, spec: {size: %d}}`, version, size)
-	}
-	s.applied(s.release(s.judgedWith("yes", crd, scale("v1alpha1", 1))))
-	uid := s.live(scale("v1", 0)).GetUID()
-	s.reports(s.release(s.judgedWith("no", crd, scale("v1", 2))), wire.StateRolledBack, "rule till")
-	s.applied(s.release(s.judgedWith("yes, at last", crd, scale("v1", 3))))
-	untouched(t, s.live(scale("v1", 0)), uid)
-	if size := s.field(scale("v1", 0), "spec", "size"); size != "3" {
-		t.Errorf("the size is %s", size)
-	}
+// cuttableWire counts the agent's writes to the API server, and from a given count on lets no request through.
+type cuttableWire struct{ writes, cutAt atomic.Int64 }
+
+func (w *cuttableWire) isCut() bool {
+	at := w.cutAt.Load()
+	return at > 0 && w.writes.Load() >= at
 }
 
-func TestOldPodsKeepTheirConfigurationUntilTheReleaseIsHealthy(t *testing.T) {
-	s := openShop(t, 1)
-	config := func(name string) wire.Manifest { return agenttest.ConfigMap(s.name, name, nil) }
-	release := func(version string, more ...wire.Manifest) wire.Desired {
-		b := s.runs(version, time.Minute)
-		b.Objects, b.Guards.MaxDeletePercent = append(b.Objects, more...), 100
-		return s.release(b)
-	}
-	first := release("1", config("settings-1"), config("unread"))
-	s.pods("till:1", 1)
-	s.applied(first)
-	s.serviceAccount()
-	s.create(s.manifest(`{apiVersion: v1, kind: Pod, metadata: {name: old, namespace: NS},
-  spec: {containers: [{name: main, image: x, envFrom: [{configMapRef: {name: settings-1}}]}]}}`))
-
-	second := release("2", config("settings-2"))
-	s.pods("till:2", 0)
-	s.exists(false, config("unread"))
-	s.restart(0, 0)
-	s.reports(second, wire.StateProgressing, "Deployment")
-	s.exists(true, config("settings-1"))
-	s.pods("till:2", 1)
-	s.applied(second)
-	s.exists(false, config("settings-1"))
+func (w *cuttableWire) wrap(next http.RoundTripper) http.RoundTripper {
+	return roundTripFunc(func(r *http.Request) (*http.Response, error) {
+		if w.isCut() { // like a process that has died, the agent learns of no error
+			<-r.Context().Done()
+			return nil, errors.New("the agent has ended")
+		}
+		if r.Method != http.MethodGet && !r.URL.Query().Has("dryRun") {
+			defer w.writes.Add(1)
+		}
+		return next.RoundTrip(r)
+	})
 }

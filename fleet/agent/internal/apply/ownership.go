@@ -3,8 +3,11 @@ package apply
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
+	"strings"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
@@ -46,10 +49,24 @@ func lastEditor(live *unstructured.Unstructured) string {
 	return last.Manager
 }
 
+// blameEditor adds to a refusal the field manager whose fields may be the cause, such as a variable's value beside the
+// manifest's valueFrom. Those fields are not removed: the manual lets people keep a field under their own manager.
+func blameEditor(ctx context.Context, c *cluster.Cluster, changes []change, refusal error) error {
+	if text := refusal.Error(); strings.Contains(text, "immutable") || strings.Contains(text, "updates to") {
+		return refusal
+	}
+	for _, ch := range changes {
+		if ch.editor != "" && apierrors.IsInvalid(validate(ctx, c, ch.object)) && validateNew(ctx, c, ch.object) == nil {
+			return fmt.Errorf("the manifest is valid alone, so remove what the field manager %s has set at the site: %w", ch.editor, refusal)
+		}
+	}
+	return refusal
+}
+
 // impliedFields returns the fields that the API server derived from what the agent applied earlier. They have no
 // manager, so server-side apply would never remove them.
 func impliedFields(wanted, live *unstructured.Unstructured) *fieldpath.Set {
-	implied := &fieldpath.Set{}
+	implied := droppedAccount(wanted, live)
 	strategy := "updateStrategy"
 	switch cluster.RefOf(wanted).GroupKind() {
 	case "/Secret": // earlier versions of atoll applied stringData as it was, and the server moved its keys to data
@@ -70,6 +87,29 @@ func impliedFields(wanted, live *unstructured.Unstructured) *fieldpath.Set {
 		}
 	}
 	return implied
+}
+
+// droppedAccount returns the deprecated field serviceAccount if a release drops serviceAccountName. The API server keeps
+// a copy of the name there, and would restore the name from it.
+func droppedAccount(wanted, live *unstructured.Unstructured) *fieldpath.Set {
+	pod := []string{"spec", "template", "spec"}
+	if cluster.RefOf(wanted).GroupKind() == "batch/CronJob" {
+		pod = append([]string{"spec", "jobTemplate"}, pod...)
+	} else if !cluster.RefOf(wanted).Rolls() {
+		return &fieldpath.Set{}
+	}
+	name, _, _ := unstructured.NestedString(wanted.Object, append(pod, "serviceAccountName")...)
+	if name != "" || !appliedFields(live).Has(pathOf(append(pod, "serviceAccountName"))) {
+		return &fieldpath.Set{}
+	}
+	return fieldpath.NewSet(pathOf(append(pod, "serviceAccount")))
+}
+
+func pathOf(fields []string) (path fieldpath.Path) {
+	for _, name := range fields {
+		path = append(path, fieldpath.PathElement{FieldName: &name})
+	}
+	return path
 }
 
 // keysBelow lists the keys that a set has in a top-level map.
@@ -103,15 +143,17 @@ func adoptFields(ctx context.Context, c *cluster.Cluster, live *unstructured.Uns
 	}))
 }
 
+// patchOperation is one step of a JSON patch.
+type patchOperation struct {
+	Op    string `json:"op"`
+	Path  string `json:"path"`
+	Value any    `json:"value"`
+}
+
 // setManagedFields replaces the managedFields of an object, and updates live. It fails with a conflict if the object
 // has changed since it was read: the changed fields would lose their manager and stay for ever.
 func setManagedFields(ctx context.Context, c *cluster.Cluster, live *unstructured.Unstructured, entries []metav1.ManagedFieldsEntry) error {
-	type operation struct {
-		Op    string `json:"op"`
-		Path  string `json:"path"`
-		Value any    `json:"value"`
-	}
-	body, err := json.Marshal([]operation{
+	body, err := json.Marshal([]patchOperation{
 		{"add", "/metadata/managedFields", entries},
 		{"replace", "/metadata/resourceVersion", live.GetResourceVersion()},
 	})

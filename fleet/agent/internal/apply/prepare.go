@@ -25,6 +25,8 @@ type Policy struct {
 	// Pruned lists the objects that the release deletes once it is applied. It is nil for a drift repair, and a function
 	// because the answer takes requests and is seldom needed.
 	Pruned func() ([]cluster.Ref, error)
+
+	scalers scaleTargets
 }
 
 func (p Policy) prunes() ([]cluster.Ref, error) {
@@ -50,6 +52,7 @@ const (
 // change is one wanted object and what applying it takes.
 type change struct {
 	object    *unstructured.Unstructured
+	exists    bool // and is not left alone
 	stage     stage
 	displaces []*unstructured.Unstructured // live objects that have to be gone first
 	editor    string                       // lastEditor of the live object
@@ -93,7 +96,7 @@ func prepareOne(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstruc
 	if err != nil || live == nil || cluster.Marked(cluster.LeftAlone, o, live) {
 		return ch, err
 	}
-	ch.editor = lastEditor(live)
+	ch.exists, ch.editor = true, lastEditor(live)
 	asWritten := o
 	if cluster.Marked(forced, o, live) { // a new object inherits nothing from the one that it replaces
 		asWritten = o.DeepCopy()
@@ -132,14 +135,18 @@ func prepareOne(ctx context.Context, c *cluster.Cluster, o *unstructured.Unstruc
 // server has accepted every object in a dry run.
 func applyStep(ctx context.Context, c *cluster.Cluster, objects []*unstructured.Unstructured, p Policy, did *Result) error {
 	c.Place(objects)
+	p.scalers = scaleTargetsOf(objects)
 	changes, err := prepare(ctx, c, objects, p)
 	if err != nil {
 		return err
 	}
 	remarks := len(did.Remarks)
-	err = applyChanges(ctx, c, changes, did)
-	if !p.Restores || !apierrors.IsInvalid(err) { // only then, so that the usual rollback takes no further dry runs
+	err = applyInTurn(ctx, c, changes, p, did)
+	if !apierrors.IsInvalid(err) { // only a refusal is worth further dry runs
 		return err
+	}
+	if !p.Restores {
+		return blameEditor(ctx, c, changes, err)
 	}
 	did.Remarks = did.Remarks[:remarks]
 	leaveIrreversible(ctx, c, changes)

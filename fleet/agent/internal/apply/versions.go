@@ -8,6 +8,7 @@ import (
 
 	"github.com/fluxcd/pkg/ssa"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 
@@ -59,16 +60,15 @@ func isVersion(name string) func(entry any) bool {
 }
 
 // followVersion moves an object's managedFields to the API version of its manifest. Server-side apply converts the
-// object to each entry's version, which fails if a CRD without a converter has gained a field. The move is left at that
-// case: where versions are converted, it would give the managers wrong paths.
+// object to each entry's version, which fails if a CRD has lost that version, or has gained a field without having a
+// converter. The move is left at those cases: where versions are converted, it would give the managers wrong paths.
 func followVersion(ctx context.Context, c *cluster.Cluster, wanted, live *unstructured.Unstructured) error {
-	entries := live.GetManagedFields()
-	i := slices.IndexFunc(entries, isAgents)
-	if i < 0 || entries[i].APIVersion == wanted.GetAPIVersion() {
+	otherVersion := func(e metav1.ManagedFieldsEntry) bool { return e.APIVersion != wanted.GetAPIVersion() }
+	if !slices.ContainsFunc(live.GetManagedFields(), otherVersion) {
 		return nil
 	}
-	refusal := dryRun(ctx, c, wanted)
-	if refusal == nil || !strings.Contains(refusal.Error(), "field not declared in schema") {
+	refusal := fmt.Sprint(dryRun(ctx, c, wanted))
+	if !strings.Contains(refusal, "field not declared in schema") && !strings.Contains(refusal, "to an invalid group/version") {
 		return nil // applying reports any other error
 	}
 	patches, err := ssa.PatchMigrateToVersion(live, wanted.GetAPIVersion())

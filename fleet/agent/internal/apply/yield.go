@@ -3,7 +3,6 @@ package apply
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -13,7 +12,6 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
-	"github.com/atollhq/atoll/fleet/internal/takeover"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/contract/volume/api/claimstatus"
 	"github.com/atollhq/atoll/internal/quantity"
@@ -43,6 +41,7 @@ func yield(ctx context.Context, c *cluster.Cluster, wanted, live *unstructured.U
 	case "apiregistration.k8s.io/APIService":
 		dropIfOwned(wanted, live, "spec", "caBundle")
 	case "/PersistentVolumeClaim":
+		keepClaimVolume(wanted, live)
 		remark, err := keepClaimClass(ctx, c, wanted, live)
 		return message.Join(remark, keepClaimSize(wanted, live)), err
 	case "apps/StatefulSet":
@@ -58,15 +57,22 @@ func yield(ctx context.Context, c *cluster.Cluster, wanted, live *unstructured.U
 
 // dropIfOwned removes a field from the wanted object if a controller manages that field.
 func dropIfOwned(wanted, live *unstructured.Unstructured, fields ...string) bool {
-	var path fieldpath.Path
-	for _, name := range fields {
-		path = append(path, fieldpath.PathElement{FieldName: &name})
-	}
-	if !controllerOwns(live, path) {
+	if !controllerOwns(live, pathOf(fields)) {
 		return false
 	}
 	unstructured.RemoveNestedField(wanted.Object, fields...)
 	return true
+}
+
+// keepClaimVolume repeats the volume that a person has named, as in a restore. The agent takes over people's fields, and
+// would try to clear this immutable one.
+func keepClaimVolume(wanted, live *unstructured.Unstructured) {
+	path := []string{"spec", "volumeName"}
+	want, _, _ := unstructured.NestedString(wanted.Object, path...)
+	have, _, _ := unstructured.NestedString(live.Object, path...)
+	if want == "" && have != "" && !controllerOwns(live, pathOf(path)) && !cluster.Marked(forced, wanted, live) {
+		_ = unstructured.SetNestedField(wanted.Object, have, path...) // fails only where the API will say what is wrong
+	}
 }
 
 // keepClaimSize keeps the live size where Kubernetes would refuse the wanted one. A claim cannot shrink, which would
@@ -95,40 +101,6 @@ func quantityAt(o *unstructured.Unstructured, path []string) (resource.Quantity,
 	value, _, _ := unstructured.NestedFieldNoCopy(o.Object, path...)
 	q, err := quantity.Parse(fmt.Sprint(value)) // YAML may give a number
 	return q, err == nil
-}
-
-// yieldReplicas leaves spec.replicas to an autoscaler that targets the object. Otherwise it states the default where the
-// manifest has no value, because server-side apply repairs only the fields that it is given.
-func yieldReplicas(ctx context.Context, c *cluster.Cluster, wanted, live *unstructured.Unstructured, p Policy) error {
-	have, found, _ := unstructured.NestedInt64(live.Object, "spec", "replicas")
-	if !found || live.GetNamespace() == "" {
-		return nil
-	}
-	want, asked := takeover.Replicas(wanted, live)
-	if !asked || want == 0 || want == have { // a manifest with 0 replicas stops the workload
-		return nil
-	}
-	scaled, err := autoscaled(ctx, c, cluster.RefOf(live), have, p)
-	if err != nil {
-		return err
-	}
-	if scaled {
-		if dropIfOwned(wanted, live, "spec", "replicas") {
-			return nil
-		}
-		want = have // dropping a field that only the agent manages would reset the workload to one replica
-	}
-	return unstructured.SetNestedField(wanted.Object, want, "spec", "replicas")
-}
-
-// autoscaled reports whether an autoscaler that outlasts the apply decides a workload's replicas.
-func autoscaled(ctx context.Context, c *cluster.Cluster, workload cluster.Ref, replicas int64, p Policy) (bool, error) {
-	scalers, err := c.Autoscalers(ctx, workload, replicas)
-	if err != nil || len(scalers) == 0 {
-		return false, err
-	}
-	pruned, err := p.prunes()
-	return slices.ContainsFunc(scalers, func(r cluster.Ref) bool { return !slices.ContainsFunc(pruned, r.Is) }), err
 }
 
 // lowerRequest returns the request to apply when a manifest asks for less than the live claim does, and the size that

@@ -126,15 +126,24 @@ func (c *Cluster) Autoscalers(ctx context.Context, workload Ref, replicas int64)
 		return nil, fmt.Errorf("list KEDA's ScaledObjects: %w", err)
 	}
 	for _, o := range keda.Items {
-		field := func(name string) string {
-			value, _, _ := unstructured.NestedString(o.Object, "spec", "scaleTargetRef", name)
-			return value
-		}
-		if targets(cmp.Or(field("apiVersion"), "apps/v1"), cmp.Or(field("kind"), "Deployment"), field("name")) {
+		if target, _ := ScaleTarget(&o); target.Is(workload) {
 			scalers = append(scalers, RefOf(&o))
 		}
 	}
 	return scalers, nil
+}
+
+// ScaleTarget returns the workload of a HorizontalPodAutoscaler or of KEDA's ScaledObject.
+func ScaleTarget(o *unstructured.Unstructured) (workload Ref, scales bool) {
+	if kind := RefOf(o).GroupKind(); kind != "autoscaling/HorizontalPodAutoscaler" && kind != "keda.sh/ScaledObject" {
+		return Ref{}, false
+	}
+	field := func(name string) string {
+		value, _, _ := unstructured.NestedString(o.Object, "spec", "scaleTargetRef", name)
+		return value
+	}
+	gvk := schema.FromAPIVersionAndKind(cmp.Or(field("apiVersion"), "apps/v1"), cmp.Or(field("kind"), "Deployment"))
+	return Ref{Group: gvk.Group, Kind: gvk.Kind, Namespace: o.GetNamespace(), Name: field("name")}, true
 }
 
 func AsClaim(live *unstructured.Unstructured) *corev1.PersistentVolumeClaim {

@@ -147,7 +147,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	if err != nil {
 		return err
 	}
-	inUse, err := w.spareInUse(ctx, &p, objects, s.trial.Trying == key)
+	inUse, err := w.spareInUse(ctx, &p, objects, key, s.trial)
 	if err != nil {
 		return err
 	}
