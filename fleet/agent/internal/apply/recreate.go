@@ -30,6 +30,8 @@ func recreation(ctx context.Context, c *cluster.Cluster, wanted, live *unstructu
 	switch {
 	case cluster.IsJob(wanted) && jobChanged(ctx, c, wanted, live):
 		when, cause = appliedLast, "a changed Job runs again"
+	case cluster.Marked(forced, wanted, live) && staysHeadless(wanted, live):
+		when, cause = recreatedFirst, "spec.clusterIP cannot be changed in place"
 	case cluster.Marked(forced, wanted, live):
 		err := dryRun(ctx, c, wanted)
 		if err == nil || apierrors.IsConflict(err) || !ssaerrors.IsImmutableError(err) {
@@ -64,6 +66,17 @@ func recreation(ctx context.Context, c *cluster.Cluster, wanted, live *unstructu
 		}
 	}
 	return when, nil
+}
+
+// staysHeadless reports whether a headless Service should get an address. The API server accepts that apply, and keeps
+// the Service headless.
+func staysHeadless(wanted, live *unstructured.Unstructured) bool {
+	want, _, _ := unstructured.NestedString(wanted.Object, "spec", "clusterIP")
+	wantAll, _, _ := unstructured.NestedStringSlice(wanted.Object, "spec", "clusterIPs")
+	have, _, _ := unstructured.NestedString(live.Object, "spec", "clusterIP")
+	kind, _, _ := unstructured.NestedString(wanted.Object, "spec", "type")
+	wantsAddress := want == "" && len(wantAll) == 0 && kind != string(corev1.ServiceTypeExternalName)
+	return cluster.RefOf(wanted).GroupKind() == "/Service" && wantsAddress && have == corev1.ClusterIPNone
 }
 
 // holdsData reports whether deleting an object would delete data.

@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
+	"github.com/atollhq/atoll/fleet/internal/takeover"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/contract/volume/api/claimstatus"
 	"github.com/atollhq/atoll/internal/quantity"
@@ -40,6 +41,10 @@ func yield(ctx context.Context, c *cluster.Cluster, wanted, live *unstructured.U
 		return remark, err
 	case "apiregistration.k8s.io/APIService":
 		dropIfOwned(wanted, live, "spec", "caBundle")
+	case "/Service":
+		if staysHeadless(wanted, live) && !cluster.Marked(forced, wanted, live) {
+			return cluster.RefOf(live).String() + " stays headless until it has " + takeover.AnnotationForce + ": enabled", nil
+		}
 	case "/PersistentVolumeClaim":
 		keepClaimVolume(wanted, live)
 		remark, err := keepClaimClass(ctx, c, wanted, live)

@@ -58,6 +58,8 @@ func judgeKind(ctx context.Context, c *cluster.Cluster, r cluster.Ref, o *unstru
 		if available := conditionOf(o, "Available"); available.Status != corev1.ConditionTrue {
 			problem = "not available: " + cmp.Or(available.Message, "the API server has not checked it yet")
 		}
+	case "apps/DaemonSet":
+		return Judge(r, asUpdated(o))
 	case "apps/StatefulSet": // with the strategy OnDelete, kstatus does not look at the pods
 		want, _, _ := unstructured.NestedInt64(o.Object, "spec", "replicas")
 		if ready, _, _ := unstructured.NestedInt64(o.Object, "status", "readyReplicas"); ready < want {
@@ -68,6 +70,19 @@ func judgeKind(ctx context.Context, c *cluster.Cluster, r cluster.Ref, o *unstru
 		return v
 	}
 	return v.Worse(Verdict{wire.StateProgressing, fmt.Sprintf("%s: %s", r, problem)})
+}
+
+// asUpdated lets the pods of a DaemonSet with the strategy OnDelete count as updated. Nothing replaces them, so kstatus
+// would wait for ever.
+func asUpdated(set *unstructured.Unstructured) *unstructured.Unstructured {
+	strategy, _, _ := unstructured.NestedString(set.Object, "spec", "updateStrategy", "type")
+	desired, found, _ := unstructured.NestedInt64(set.Object, "status", "desiredNumberScheduled")
+	if strategy != "OnDelete" || !found {
+		return set
+	}
+	set = set.DeepCopy()
+	_ = unstructured.SetNestedField(set.Object, desired, "status", "updatedNumberScheduled") // the status was just read
+	return set
 }
 
 // conditionOf returns a status condition, or the zero value.
