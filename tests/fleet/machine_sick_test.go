@@ -80,12 +80,12 @@ func openSickMachine(t *testing.T) sickMachine {
 	d := &debianNode{}
 	d.host, err = vm.Prepare(t.Context(), cache)
 	noError(t, err)
+	if d.host.Accel != "kvm" {
+		t.Skip("needs KVM: an emulated server is set aside for its starved CPU as soon as it gets the database")
+	}
 	debian, err := vm.Debian(t.Context(), cache)
 	noError(t, err)
 	d.shop = openShop(t, shopOptions{plainDisks: true, editFiles: placeByLabels(t)})
-	// Each sale makes PostgreSQL fork. At the usual rate that saturates the emulated processor, and the machine is unfit.
-	d.sales.patience.Store(int64(5 * time.Second))
-	d.sales.period.Store(int64(time.Second))
 	m := sickMachine{d, d.nodes[2]}
 	d.nodes = d.nodes[:2]
 	d.kill(m.node)
@@ -102,7 +102,6 @@ func openSickMachine(t *testing.T) sickMachine {
 	}
 	d.boot()
 	t.Cleanup(func() { d.guest.Kill() })
-	d.sh("systemctl set-environment GOGC=400") // the collector takes a third of the emulated processor otherwise
 	d.sh(fmt.Sprintf("echo 'vip: %s' >/etc/atoll/config.yaml", d.vip))
 	d.sh(fmt.Sprintf("INSTALL_ATOLL_SKIP_DOWNLOAD=true INSTALL_ATOLL_BIN_DIR=/usr/bin INSTALL_ATOLL_WAIT=900 ATOLL_TOKEN='%s' "+
 		"sh /opt/install.sh server --hub %s --hub-ca-file /etc/atoll/hub-ca.crt", d.token, d.hub.url()))

@@ -30,7 +30,6 @@ type salesLog struct {
 	host           string       // sent in place of the address, if set
 	reserved       int64        // the numbers up to this one are left to other tills
 	patience       atomic.Int64 // a time.Duration, after which a sale counts as refused
-	period         atomic.Int64 // a time.Duration that replaces the 0.2 s, if set
 
 	mu       sync.Mutex
 	sales    []sale
@@ -59,6 +58,8 @@ func (l *salesLog) request(ctx context.Context, method, url string, config *tls.
 }
 
 func (l *salesLog) run(ctx context.Context) {
+	tick := time.NewTicker(200 * time.Millisecond)
+	defer tick.Stop()
 	for number := l.reserved + 1; ; number++ {
 		s := sale{number: number, began: time.Now()}
 		attempt, cancel := context.WithTimeout(ctx, time.Duration(l.patience.Load()))
@@ -68,11 +69,10 @@ func (l *salesLog) run(ctx context.Context) {
 		l.mu.Lock()
 		l.sales = append(l.sales, s)
 		l.mu.Unlock()
-		period := cmp.Or(time.Duration(l.period.Load()), 200*time.Millisecond)
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(period - time.Since(s.began)):
+		case <-tick.C:
 		}
 	}
 }
