@@ -2,6 +2,7 @@ package agent_test
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -117,7 +118,7 @@ func (p *play) run() {
 
 	// What others do afterwards cannot be done twice, so such a situation gets its restart on the only way forwards.
 	repeatable := p.State == wire.StateHealthy && len(p.After) == 0 && !p.OneWay
-	uids, written := p.uids(), p.wire.writes.Load()
+	uids := p.uids()
 	stopWatching := p.watchAlways()
 	d := p.forwards(map[bool]int64{false: 2}[repeatable])
 	stopWatching()
@@ -132,7 +133,6 @@ func (p *play) run() {
 	p.wantRelease(p.To, p.From, uids)
 	p.check(p.Want)
 	p.wantRuns()
-	written = p.wire.writes.Load() - written
 	if p.OneWay {
 		return
 	}
@@ -150,7 +150,7 @@ func (p *play) run() {
 	p.t.Log("forwards again, with a restart halfway")
 	p.patch(p.marker(), "test", `{metadata: {annotations: {broken: null}}}`)
 	uids, p.Says = p.uids(), ""
-	p.forwards((written + 1) / 2)
+	p.forwards(3) // the app's namespace and two objects
 	p.wantRelease(p.To, p.From, uids)
 
 	p.t.Log("the same objects once more")
@@ -165,19 +165,24 @@ func (p *play) run() {
 func (p *play) forwards(cutAfter int64) wire.Desired {
 	b := p.render(p.To, true)
 	if cutAfter > 0 {
-		p.wire.cutAt.Store(p.wire.writes.Load() + cutAfter)
+		p.boxes[0].wrote.Store(wroteFunc(func(_ context.Context, _, key string) error {
+			if key == "trial/"+p.name { // the release begins
+				p.wire.cutAt.CompareAndSwap(0, p.wire.writes.Load()+cutAfter)
+			}
+			return nil
+		}))
 	}
 	d := p.release(b)
-	if cutAfter > 0 || len(p.After) > 0 {
-		p.awaitQuiet(d)
-	}
 	if cutAfter > 0 {
+		p.awaitAttempt(d)
 		p.boxes[0].stop()
+		p.t.Log("restart; the agent was cut off in its writes:", p.wire.isCut())
+		p.boxes[0].wrote.Store(wroteFunc(nil))
 		p.wire.cutAt.Store(0)
 		p.start(p.boxes[0], 0)
 	}
 	if len(p.After) > 0 {
-		p.awaitQuiet(d)
+		p.awaitAttempt(d)
 		p.do(p.After)
 	}
 	p.await(d, p.State, p.Says)
@@ -188,15 +193,11 @@ func (p *play) forwards(cutAfter int64) wire.Desired {
 	return d
 }
 
-// awaitQuiet returns when the site has taken a release up, and has reached the cut or written nothing for a second.
-func (p *play) awaitQuiet(d wire.Desired) {
-	last, since := p.wire.writes.Load(), time.Now()
-	p.eventually("the agent pauses", func() bool {
+// awaitAttempt returns when the site has tried to apply a release, or has reached the cut on the way.
+func (p *play) awaitAttempt(d wire.Desired) {
+	p.eventually("an attempt at the release", func() bool {
 		st, _ := p.hub.State(p.name, p.name)
-		if now := p.wire.writes.Load(); now != last || st.Wanted != d.Apps[0].Bundle || st.State == wire.StatePending {
-			last, since = now, time.Now()
-		}
-		return p.wire.isCut() || time.Since(since) > time.Second
+		return p.wire.isCut() || (st.Wanted == d.Apps[0].Bundle && st.State != wire.StatePending)
 	})
 }
 
@@ -250,7 +251,7 @@ func (p *play) tryRender(objects []wire.Manifest, second bool) (wire.Bundle, err
 	}
 	before, deadline := p.before, cmp.Or(p.Deadline.Duration, 2*time.Minute)
 	if second && p.State == wire.StateRolledBack { // the site has to cope, also where the hub would have foreseen it
-		before, deadline = render.Index{}, 5*time.Second
+		before, deadline = render.Index{}, cmp.Or(p.Deadline.Duration, 5*time.Second)
 	}
 	_, result, findings := (&render.Renderer{}).Check(p.t.Context(), files, []render.Site{{Name: p.name}}, before)
 	if len(findings) > 0 {

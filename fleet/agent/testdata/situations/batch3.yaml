@@ -160,17 +160,16 @@
     - {object: Deployment/till, cel: "object.spec.template.spec.containers[0].image.endsWith(':1')"}
 
 - name: hook-ttl-zero
-  about: A hook Job with a zero TTL is deleted as soon as it completes, as by the TTL controller; the site must neither hang nor run the hook again.
+  about: A hook Job has a zero TTL. The site must drop the TTL, so that the Job is still there to be seen, and run the hook once.
   source: argoproj/argo-cd#21055
   from:
     - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:1'}]}}}}
   to:
     - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:2'}]}}}}
-    - {apiVersion: batch/v1, kind: Job, metadata: {name: migrate, namespace: NS, annotations: {helm.sh/hook: post-upgrade, test/status: manual}}, spec: {template: {spec: {containers: [{name: main, image: 'shop.example/till:1'}], restartPolicy: Never}}, ttlSecondsAfterFinished: 0}}
-  after:
-    - {patch: Job/migrate, with: {status: {startTime: '2027-01-01T00:00:00Z', completionTime: '2027-01-01T00:00:00Z', succeeded: 1, conditions: [{type: SuccessCriteriaMet, status: 'True'}, {type: Complete, status: 'True'}]}}, as: shop-controller, subresource: status}
-    - {delete: Job/migrate}
+    - {apiVersion: batch/v1, kind: Job, metadata: {name: migrate, namespace: NS, annotations: {helm.sh/hook: post-upgrade}}, spec: {template: {spec: {containers: [{name: main, image: 'shop.example/till:1'}], restartPolicy: Never}}, ttlSecondsAfterFinished: 0}}
   runs: {migrate: 1}
+  want:
+    - {object: Job/migrate, cel: '!has(object.spec.ttlSecondsAfterFinished)'}
 
 - name: test-hook-left-out
   about: A chart gains test hooks, one with the legacy name test-success and a missing account; no test hook may be applied or checked.
@@ -209,6 +208,7 @@
   state: rolledBack
   says: till
   recreated: [ConfigMap/prices]
+  deadline: 20s
 
 - name: empty-lists-and-quantities
   about: A chart renders empty lists, false values and quantities that the server rewrites; the differences must not count as drift.

@@ -12,10 +12,8 @@ import (
 func done(number int64, apps []string, steps ...rollout.Counts) *Rollout {
 	r := stored(number, rollout.Done, api.RolloutSpec{}, apps...)
 	for _, members := range steps {
-		totals := members
-		totals.Healthy += 7
 		r.Record(Step{Status: rollout.Status{
-			State: rollout.Done, Waves: []rollout.WaveState{{Counts: members}}, Totals: totals,
+			State: rollout.Done, Waves: []rollout.WaveState{{Counts: members}}, Totals: members,
 			Unaffected: rollout.Counts{Healthy: 7}, Failures: members.Failed + members.RolledBack,
 		}})
 	}
