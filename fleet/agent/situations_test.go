@@ -278,7 +278,7 @@ func (p *play) wantRuns() {
 	}
 }
 
-// cuttableWire counts the agent's writes to the API server, and from a given count on lets no request through.
+// cuttableWire counts the agent's writes to the API server, and from a given count on lets none through.
 type cuttableWire struct{ writes, cutAt atomic.Int64 }
 
 func (w *cuttableWire) isCut() bool {
@@ -288,13 +288,17 @@ func (w *cuttableWire) isCut() bool {
 
 func (w *cuttableWire) wrap(next http.RoundTripper) http.RoundTripper {
 	return roundTripFunc(func(r *http.Request) (*http.Response, error) {
+		if r.Method == http.MethodGet || r.URL.Query().Has("dryRun") {
+			return next.RoundTrip(r)
+		}
 		if w.isCut() { // like a process that has died, the agent learns of no error
-			<-r.Context().Done()
+			select {
+			case <-r.Context().Done():
+			case <-time.After(10 * time.Second): // some requests cannot be cancelled
+			}
 			return nil, errors.New("the agent has ended")
 		}
-		if r.Method != http.MethodGet && !r.URL.Query().Has("dryRun") {
-			defer w.writes.Add(1)
-		}
+		defer w.writes.Add(1)
 		return next.RoundTrip(r)
 	})
 }
