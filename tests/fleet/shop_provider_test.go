@@ -2,6 +2,7 @@ package fleet_test
 
 import (
 	"errors"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"sync"
@@ -18,6 +19,9 @@ type paymentProvider struct {
 	down    bool
 	refused map[string]bool // by key
 	lastKey string
+	// flaky makes one trade check in twenty fail at random.
+	flaky                bool
+	checks, failedChecks int
 }
 
 func (s *shop) startProvider() *paymentProvider {
@@ -35,7 +39,14 @@ func (p *paymentProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lastKey = r.Header.Get("Payment-Key")
+	isCheck := r.URL.Path == "/charge/0"
+	if isCheck {
+		p.checks++
+	}
 	switch {
+	case p.flaky && isCheck && rand.IntN(20) == 0:
+		p.failedChecks++
+		w.WriteHeader(http.StatusServiceUnavailable)
 	case p.down:
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case p.refused[p.lastKey]:
@@ -47,6 +58,18 @@ func (p *paymentProvider) setDown(down bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.down = down
+}
+
+func (p *paymentProvider) beFlaky() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.flaky, p.checks = true, 0
+}
+
+func (p *paymentProvider) countChecks() (failed, all int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.failedChecks, p.checks
 }
 
 func (p *paymentProvider) setRefused(key string, refused bool) {

@@ -7,7 +7,8 @@
 //	GET /metrics   counts and times the sales; sale 0 is the trade check's
 //
 // TILL_VERSION names the release. One that ends in "crash" does not start. One that ends in "wrong" passes its probe and
-// refuses every sale, and one that ends in "flaky" refuses every fifth.
+// refuses every sale, and one that ends in "flaky" refuses every fifth. One that ends in "cold" passes its probe but
+// refuses the sales of the first two seconds, and one that begins with "slow" takes half a minute to listen.
 //
 // With PAYMENT_URL and PAYMENT_KEY, a payment provider has to approve each sale. TILL_COLUMN names the column of the
 // sales after a migration. With an argument, the command runs that SQL, prints the result and exits.
@@ -24,6 +25,7 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -101,11 +103,18 @@ func main() {
 	if strings.HasSuffix(version, "crash") {
 		log.Fatal("this version cannot start")
 	}
+	if strings.HasPrefix(version, "slow") {
+		time.Sleep(30 * time.Second)
+	}
+	firstSale := sync.OnceValue(time.Now)
 	mux := http.NewServeMux()
 	mux.Handle("POST /sale/{n}", answer(counted(func(r *http.Request) (string, error) {
 		n, err := strconv.ParseInt(r.PathValue("n"), 10, 64)
 		if err != nil {
 			return "", err
+		}
+		if strings.HasSuffix(version, "cold") && time.Since(firstSale()) < 2*time.Second {
+			return "", errors.New("this version is warming up")
 		}
 		err = charge(r.Context(), version, r.PathValue("n"))
 		if err != nil {
