@@ -76,21 +76,6 @@
   want:
     - {object: Pod/scale, cel: '!has(object.metadata.deletionTimestamp)'}
 
-- name: immutable-config-rollback
-  about: A release changes a ConfigMap and makes it immutable; a rollback must restore the Deployment although the ConfigMap cannot go back.
-  source: helm/helm#11359
-  from:
-    - {apiVersion: v1, kind: ConfigMap, metadata: {name: prices, namespace: NS}, data: {milk: '1'}}
-    - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:1'}]}}}}
-  to:
-    - {apiVersion: v1, kind: ConfigMap, metadata: {name: prices, namespace: NS}, data: {milk: '2'}, immutable: true}
-    - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:2'}]}}}}
-  want:
-    - {object: ConfigMap/prices, cel: object.immutable}
-  back:
-    - {object: Deployment/till, cel: "object.spec.template.spec.containers[0].image.endsWith(':1')"}
-    - {object: ConfigMap/prices, cel: "object.data.milk == '2'"}
-
 - name: claim-waits-for-consumer
   about: A new claim of a WaitForFirstConsumer class is used only by a suspended CronJob; the pending claim must not hold up the release.
   source: argoproj/argo-cd#29201

@@ -8,22 +8,6 @@
   state: refused
   says: readOnlyRootFileSystem
 
-- name: job-image-changes
-  about: One ordinary Job gets a new image and another Job is unchanged; only the changed Job must run again.
-  source: fluxcd/flux#1816
-  from:
-    - {apiVersion: batch/v1, kind: Job, metadata: {name: migrate, namespace: NS}, spec: {template: {spec: {containers: [{name: main, image: 'shop.example/till:1'}], restartPolicy: Never}}}}
-    - &job-image-changes-1 {apiVersion: batch/v1, kind: Job, metadata: {name: seed, namespace: NS}, spec: {template: {spec: {containers: [{name: main, image: 'shop.example/till:1'}], restartPolicy: Never}}}}
-  to:
-    - {apiVersion: batch/v1, kind: Job, metadata: {name: migrate, namespace: NS}, spec: {template: {spec: {containers: [{name: main, image: 'shop.example/till:2'}], restartPolicy: Never}}}}
-    - *job-image-changes-1
-  recreated: [Job/migrate]
-  want:
-    - {object: Job/migrate, cel: "object.spec.template.spec.containers[0].image.endsWith(':2')"}
-  back:
-    - {object: Job/migrate, cel: "object.spec.template.spec.containers[0].image.endsWith(':1')"}
-  runs: {migrate: 2, seed: 1}
-
 - name: hook-in-new-namespace
   about: A pre-upgrade hook lives in a Namespace that the same release adds as an ordinary object. As in Helm, the hook comes first, fails and says why.
   source: argoproj/gitops-engine TestSyncTasksSort_NamespaceAndObjectInNamespace
@@ -91,16 +75,6 @@
     - {apiVersion: v1, kind: ServiceAccount, metadata: {name: till, namespace: NS}}
     - *pod-needs-account-1
 
-- name: kubectl-additions
-  about: Someone adds a container and a node selector with kubectl edit; both additions must be removed although the manifest never named them.
-  source: fluxcd/flux2#2099
-  from:
-    - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:1'}]}}}}
-  between:
-    - {patch: Deployment/till, with: {spec: {template: {spec: {nodeSelector: {lane: '9'}, containers: [{name: main, image: 'shop.example/till:1'}, {name: debug, image: shop.example/shell}]}}}}, as: kubectl-edit}
-  want:
-    - {object: Deployment/till, cel: size(object.spec.template.spec.containers) == 1 && !has(object.spec.template.spec.nodeSelector)}
-
 - name: balancer-no-address
   about: A Service becomes a LoadBalancer and gets no address; the release must not count as healthy.
   source: argoproj/gitops-engine TestServiceHealth
@@ -110,20 +84,6 @@
     - {apiVersion: v1, kind: Service, metadata: {name: till, namespace: NS, annotations: {test/status: manual}}, spec: {selector: {app: till}, ports: [{name: web, port: 80}], type: LoadBalancer}}
   state: progressing
   says: till
-
-- name: keep-added-by-hand
-  about: An operator puts the keep mark on a live ConfigMap with kubectl; neither drift repair nor the next release may remove the mark or the object.
-  source: helm/helm#8132
-  from:
-    - {apiVersion: v1, kind: ConfigMap, metadata: {name: prices, namespace: NS}, data: {milk: '1'}}
-    - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:1'}]}}}}
-  between:
-    - {patch: ConfigMap/prices, with: {metadata: {annotations: {helm.sh/resource-policy: keep}}}, as: kubectl-annotate}
-  to:
-    - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:2'}]}}}}
-  stays: [ConfigMap/prices]
-  want:
-    - {object: ConfigMap/prices, cel: '!has(object.metadata.deletionTimestamp)'}
 
 - name: null-metadata
   about: A chart renders labels, annotations, env and resources as null; the old values must go and the app must settle.

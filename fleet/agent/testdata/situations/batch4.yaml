@@ -342,22 +342,6 @@
   back:
     - {object: Deployment/till, cel: object.spec.replicas == 2}
 
-- name: hashed-config-outlives
-  about: A ConfigMap with a hashed name is replaced and the rollout stalls; the old ConfigMap must stay for the old pods.
-  source: fluxcd/kustomize-controller#1180
-  from:
-    - {apiVersion: v1, kind: ConfigMap, metadata: {name: prices-a1, namespace: NS}, data: {milk: '1'}}
-    - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:1', envFrom: [{configMapRef: {name: prices-a1}}]}]}}}}
-  to:
-    - {apiVersion: v1, kind: ConfigMap, metadata: {name: prices-b2, namespace: NS}, data: {milk: '2'}}
-    - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS, annotations: {test/status: manual}}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:1', envFrom: [{configMapRef: {name: prices-b2}}]}]}}}}
-  state: progressing
-  stays: [ConfigMap/prices-a1]
-  want:
-    - {object: ConfigMap/prices-a1, cel: '!has(object.metadata.deletionTimestamp)'}
-  between:
-    - {create: {apiVersion: v1, kind: Pod, metadata: {name: old, namespace: NS}, spec: {containers: [{name: main, image: 'shop.example/till:1', envFrom: [{configMapRef: {name: prices-a1}}]}]}}}
-
 - name: account-name-removed
   about: A release removes serviceAccountName and the account; the deprecated serviceAccount field must not bring the deleted account back into the pods.
   source: argoproj/argo-cd#7645

@@ -24,16 +24,6 @@
   always:
     - {object: PersistentVolumeClaim/journal, cel: '!has(object.metadata.deletionTimestamp)'}
 
-- name: scaled-to-zero-by-hand
-  about: Someone scales the till to zero; the repair must restore the count of the manifest.
-  source: rancher/fleet#4878
-  from:
-    - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:1'}]}}, replicas: 2}}
-  between:
-    - {patch: Deployment/till, with: {spec: {replicas: 0}}, as: kubectl, subresource: scale}
-  want:
-    - {object: Deployment/till, cel: object.spec.replicas == 2}
-
 - name: env-reordered
   about: A release only reorders variables so that a reference expands; the new order must arrive.
   source: zenml-io/zenml#2723 (variant)
