@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
@@ -17,6 +18,28 @@ func TestPushesThatArriveTogetherAreJudgedApart(t *testing.T) {
 	s.release(s.configApp("companion", "note"), s.configApp("menu", "dish"), routes, s.configApp("security", "firewall"), s.configApp("signs", "sign"))
 	s.awaitTradeRollback("security", "companion")
 	s.await("menu", wire.StateHealthy)
+	s.await("signs", wire.StateHealthy)
+}
+
+func TestAPushThatNeedsTheBadOneWaits(t *testing.T) {
+	s := openShop(t, 1)
+	s.judgeTrade()
+	routes, signs := s.configApp("routes", "route"), s.configApp("signs", "sign")
+	s.applied(s.release(routes))
+
+	signs.DependsOn = []string{"security"}
+	s.hub.SetOrigins(map[string]wire.Origin{"security": {Release: "r-000008"}, "signs": {Release: "r-000009"}})
+	s.release(routes, s.configApp("security", "firewall"), signs)
+	s.awaitTradeRollback("security")
+	s.eventually("signs wait for security", func() bool {
+		st, _ := s.hub.State(s.name, "signs")
+		return st.State == wire.StateWaiting && strings.Contains(st.Text, "security has stopped the trade")
+	})
+	if s.configMap(s.name, "sign") != nil {
+		t.Error("signs run without their dependency")
+	}
+
+	s.release(routes, s.configApp("security", "rule"), signs)
 	s.await("signs", wire.StateHealthy)
 }
 

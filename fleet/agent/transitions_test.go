@@ -95,3 +95,73 @@ func TestOldPodsKeepTheirConfigurationUntilTheReleaseIsHealthy(t *testing.T) {
 	s.applied(second)
 	s.exists(false, config("settings-1"))
 }
+
+func TestARenamedDeploymentServesUntilItsSuccessorIsReady(t *testing.T) {
+	s := openShop(t, 1)
+	door := s.manifest(`{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: door, namespace: NS}}`)
+	service := func(name, app string) wire.Manifest {
+		return s.manifest(`{apiVersion: v1, kind: Service, metadata: {name: %s, namespace: NS}, spec: {selector: {app: %s}, ports: [{port: 80}]}}`, name, app)
+	}
+	deployment := func(name string) wire.Manifest {
+		return annotated(s.workload("Deployment", name, "", ""), "fleet.atoll.dev/health", "on")
+	}
+	release := func(name string) wire.Desired {
+		ingress := s.manifest(`{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: door, namespace: NS, annotations: {fleet.atoll.dev/health: "off"}},
+  spec: {defaultBackend: {service: {name: %s, port: {number: 80}}}}}`, name)
+		b := s.app(deployment(name), service(name, name), service("sales", name), ingress)
+		b.Progress = wire.Progress{Deadline: time.Minute}
+		return s.release(b)
+	}
+	becomesReady := func(name string) {
+		s.exists(true, deployment(name))
+		s.patch(deployment(name), "test", `{status: {observedGeneration: 1, replicas: 1, updatedReplicas: 1, readyReplicas: 1, availableReplicas: 1,
+  conditions: [{type: Available, status: "True"}, {type: Progressing, status: "True", reason: NewReplicaSetAvailable}]}}`, "status")
+	}
+	leadsTo := func() string {
+		return s.field(service("sales", "x"), "spec", "selector", "app") + " " + s.field(door, "spec", "defaultBackend", "service", "name")
+	}
+	first := release("old")
+	becomesReady("old")
+	s.applied(first)
+
+	second := release("new")
+	s.reports(second, wire.StateProgressing, "Deployment")
+	s.restart(0, 0)
+	s.reports(second, wire.StateProgressing, "Deployment")
+	if leadsTo() != "old old" || s.live(service("old", "x")) == nil {
+		t.Errorf("the Service and the Ingress lead to %q, or the old Service is gone", leadsTo())
+	}
+	becomesReady("new")
+	s.applied(second)
+	if leadsTo() != "new new" {
+		t.Errorf("the Service and the Ingress lead to %q", leadsTo())
+	}
+	s.exists(false, deployment("old"))
+	s.exists(false, service("old", "x"))
+}
+
+func TestSparedObjectsDoNotCountTwice(t *testing.T) {
+	s := openShop(t, 1)
+	config := func(version string) wire.Manifest { return agenttest.ConfigMap(s.name, "settings-"+version, nil) }
+	var last wire.Desired
+	for _, version := range []string{"1", "2", "3", "4", "5"} {
+		b := s.runs(version, time.Minute)
+		b.Objects = append(b.Objects, config(version))
+		last = s.release(b)
+		if version == "1" {
+			s.pods("till:1", 1)
+			s.applied(last)
+			s.serviceAccount()
+		} else {
+			s.pods("till:"+version, 0)
+			s.reports(last, wire.StateProgressing, "Deployment")
+		}
+		s.create(s.manifest(`{apiVersion: v1, kind: Pod, metadata: {name: till-%s, namespace: NS},
+  spec: {containers: [{name: main, image: x, envFrom: [{configMapRef: {name: settings-%[1]s}}]}]}}`, version))
+	}
+	s.exists(true, config("1"))
+	s.pods("till:5", 1)
+	s.reports(last, wire.StateHealthy, "")
+	s.exists(false, config("1"))
+	s.exists(false, config("4"))
+}

@@ -37,5 +37,9 @@ func leaveIrreversible(ctx context.Context, c *cluster.Cluster, changes []change
 }
 
 func cannotGoBack(o *unstructured.Unstructured, cause string) string {
-	return cluster.RefOf(o).String() + " is not restored: " + cause
+	text := cluster.RefOf(o).String() + " is not restored: " + cause
+	if cluster.RefOf(o).IsConfig() { // for other kinds, a new object may mean lost data
+		text += "; give the object a new name"
+	}
+	return text
 }

@@ -36,6 +36,9 @@ type Inventory struct {
 	Suspended bool `json:"suspended,omitempty"`
 	// Terminating are those of Objects that are deleted, and wait for a finalizer.
 	Terminating []cluster.Ref `json:"terminating,omitempty"`
+	// Spared are those of Objects whose deletion the guards have allowed, and which stay until a release is healthy. They
+	// do not count towards the maxDeletePercent of a later release.
+	Spared []cluster.Ref `json:"spared,omitempty"`
 }
 
 // PassTo notes the team of a new bundle. A team may take the name of an app that was removed and whose objects were

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"fmt"
 	"maps"
 	"strings"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/internal/health"
 	"github.com/atollhq/atoll/fleet/agent/internal/message"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/blame"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
@@ -16,7 +18,8 @@ import (
 type Probation struct {
 	Wanted, Before wire.Digest // empty for a removal, and for a new app
 	Since          time.Time
-	Failure        string // empty while undecided
+	Proof          time.Duration // see blame.Times
+	Failure        string        // empty while undecided
 	RolledBack     bool
 	Tentative      bool // the site may still put the change back
 	Unproven       bool // the site has reopened without the change, which waits to be put back
@@ -30,6 +33,16 @@ func (s *States) Rejected(app string) string {
 		return r.Probations[app].Failure
 	}
 	return ""
+}
+
+// RejectedBefore reports whether a change of dependency is rolled back for good, and came no later than that of app.
+func (s *States) RejectedBefore(dependency, app string) bool {
+	r := s.Reviewed()
+	if r == nil {
+		return false
+	}
+	p := r.Probations[dependency]
+	return p.RolledBack && !p.Tentative && !p.Since.After(r.Probations[app].Since)
 }
 
 // withProbations returns the worker's states as the verdict qualifies them. The caller holds mu.
@@ -49,8 +62,6 @@ func (s *States) withProbations() map[string]wire.AppStatus {
 	return apps
 }
 
-const unexplained = "no release explains the outage"
-
 func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 	runs := func(bundle wire.Digest) bool {
 		if bundle == "" {
@@ -61,25 +72,26 @@ func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 	failure := func(stage statustext.Rollback, now string) string {
 		return statustext.App{Rollback: stage, Reason: p.Failure, Now: now}.Format()
 	}
+	proof := fmt.Sprintf("%g s of trade", p.Proof.Seconds())
 	switch {
 	case p.Failure == "" && !absent && !health.Works(st.State):
 		return st
 	case p.Failure == "" && p.Unexplained:
-		st.State, st.Text = wire.StateProgressing, unexplained
+		st.State, st.Text = wire.StateProgressing, blame.Unexplained
 	case p.Failure == "" && p.Returned:
-		st.State, st.Text = wire.StateProgressing, "put back after an outage that may have had another cause; watched until its deadline"
+		st.State, st.Text = wire.StateProgressing, blame.PutBack+"; watched until its deadline, or until another push is found guilty"
 	case p.Failure == "" && strings.HasPrefix(st.Text, message.Deferred): // the proof begins only afterwards
 		st.State = wire.StateProgressing
 	case p.Failure == "":
-		st.State, st.Text = wire.StateProgressing, "waits for proof that the site still trades"
+		st.State, st.Text = wire.StateProgressing, blame.AwaitsProof+", which takes "+proof
 	case !p.RolledBack:
 		st.State, st.Text = wire.StateDegraded, failure(statustext.NotRolledBack, "")
 	case p.Tentative && p.Unexplained:
-		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, unexplained)
+		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, blame.Unexplained)
 	case p.Tentative && p.Unproven:
-		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "the site puts the suspects back one at a time")
+		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "the site has reopened, and puts the suspects back one at a time, each after "+proof)
 	case p.Tentative:
-		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "the site tests whether that helps")
+		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "the site tests whether that helps, which takes "+proof)
 	case runs(p.Before): // the worker's text lists what was kept
 		st.State, st.Text = wire.StateRolledBack, message.Join(failure(statustext.RolledBack, ""), st.Text)
 	case st.State == wire.StateDegraded, st.State == wire.StateFailed:

@@ -79,7 +79,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		if err := checkReach(ctx, s.c, objects...); err != nil {
 			return err
 		}
-		inv = records.Inventory{App: a.Name, Objects: cluster.Union(old.Objects, now), Guards: b.Guards, Epoch: w.epoch, Team: b.Team}
+		inv = records.Inventory{App: a.Name, Objects: cluster.Union(old.Objects, now), Guards: b.Guards, Epoch: w.epoch, Team: b.Team, Spared: old.Spared}
 		// The same release is applied again, so it still counts as applied in full.
 		if old.Want == key {
 			inv.Bundle, inv.Want, inv.Held = old.Bundle, old.Want, old.Held
@@ -119,7 +119,13 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	}
 	w.watch.Follow(a.Name, now)
 	guards := recreationGuards(w.depot.Store, w.depot.Current().Apps, a, w.withFailedGuards(b.Guards, s), s.trial)
-	did, err := apply.Objects(ctx, s.c, objects, apply.Policy{Guards: guards, KeepData: s.keepsData(), Restores: s.restores(key), Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
+	s.inUse = old.Spared
+	s.succession, err = w.planSuccession(ctx, old.Objects, now, key, s.trial)
+	if err != nil {
+		return err
+	}
+	due := slices.DeleteFunc(slices.Clone(objects), s.succession.holds)
+	did, err := apply.Objects(ctx, s.c, due, apply.Policy{Guards: guards, KeepData: s.keepsData(), Restores: s.restores(key), Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
 		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, pruningGuards(b.Guards, key, s.trial), false)
 		if p.held != "" {
 			return nil, err
@@ -138,6 +144,9 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 			sources[r.Same()] = o.DeepCopy()
 		}
 	}
+	for _, r := range s.succession.routes { // their difference from the manifest is no drift
+		delete(sources, r.Same())
+	}
 	now = now[:0]
 	for _, o := range objects {
 		now = append(now, cluster.RefOf(o))
@@ -147,19 +156,19 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	if err != nil {
 		return err
 	}
-	inUse, err := w.spareInUse(ctx, &p, objects, key, s.trial)
+	inUse, err := w.spareInUse(ctx, &p, objects, key, s)
 	if err != nil {
 		return err
 	}
-	later, s.sparesInUse = append(later, inUse...), len(inUse) > 0
+	later, s.inUse = append(later, inUse...), inUse
 	if err := w.prune(ctx, a.Name, &p, s); err != nil {
 		return err
 	}
 	if write {
 		inv = records.Inventory{App: a.Name, Bundle: a.Bundle, Want: key, Objects: slices.Concat(now, p.remaining(), later), Guards: b.Guards, Epoch: w.epoch, Team: b.Team}
-		inv.Terminating = cluster.RefsOf(p.terminating)
+		inv.Terminating, inv.Spared = cluster.RefsOf(p.terminating), inUse
 		if p.held != "" {
-			inv.Objects, inv.Held = cluster.Union(old.Objects, now), true
+			inv.Objects, inv.Held, inv.Spared = cluster.Union(old.Objects, now), true, old.Spared
 		}
 		if _, err := records.WriteInventory(ctx, w.cfg.KV, inv, revision); err != nil {
 			return err
@@ -169,7 +178,11 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		s.pulled, s.pullsAt = 0, time.Time{}
 	}
 	if s.done != key || len(did.Changed) > 0 {
-		w.log.Info("app applied", "app", a.Name, "objects", len(now), "changed", len(did.Changed), "deleted", len(p.delete))
+		deleted := len(p.delete)
+		if p.held != "" {
+			deleted = 0
+		}
+		w.log.Info("app applied", "app", a.Name, "objects", len(now), "changed", len(did.Changed), "deleted", deleted)
 		s.at = time.Now()
 	}
 	s.alone, s.remarks, s.guards = did.Alone, append(remarks, did.Remarks...), b.Guards

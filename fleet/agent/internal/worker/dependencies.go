@@ -35,13 +35,27 @@ func (w *Worker) waitsFor(want *wire.Desired, b *wire.Bundle, restored bool) str
 	return ""
 }
 
+// rejectedDependency returns an app that b depends on, and whose release before b has stopped the trade, or "". The
+// owner wrote b for that release.
+func (w *Worker) rejectedDependency(b *wire.Bundle) string {
+	for _, on := range b.DependsOn {
+		if w.states.RejectedBefore(on, b.App) {
+			return on
+		}
+	}
+	return ""
+}
+
 // whileWaiting maintains the good release while the wanted one waits for the app on.
 func (w *Worker) whileWaiting(ctx context.Context, want *wire.Desired, a wire.App, on string, s *appState, st wire.AppStatus) (wire.AppStatus, time.Duration, error) {
 	st.State, st.Text = wire.StateWaiting, "waits for "+on+" to be healthy"
 	// This wait has no deadline of its own. If the dependency has failed, only a new release ends the wait, so the
 	// status names that failure.
-	if other, _ := w.states.Of(on); slices.Contains([]wire.State{wire.StateDegraded, wire.StateFailed, wire.StateRolledBack}, other.State) {
+	switch other, _ := w.states.Of(on); {
+	case slices.Contains([]wire.State{wire.StateDegraded, wire.StateFailed, wire.StateRolledBack}, other.State):
 		st.Text += fmt.Sprintf("; %s has failed: %s", on, other.Text)
+	case w.states.RejectedBefore(on, a.Name):
+		st.Text += fmt.Sprintf("; %s has stopped the trade, and is rolled back", on)
 	}
 	s.goodServes.Store(false)
 	good := s.trial.Good

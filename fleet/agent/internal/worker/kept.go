@@ -107,7 +107,8 @@ func (w *Worker) planPruning(ctx context.Context, app string, old, now []cluster
 			p.delete = append(p.delete, r)
 		}
 	}
-	p.held = guards.Holds(len(p.delete), len(mine), removed)
+	unasked := slices.DeleteFunc(slices.Clone(p.delete), func(r cluster.Ref) bool { return slices.ContainsFunc(s.inUse, r.Is) })
+	p.held = guards.Holds(len(unasked), len(mine)-len(p.delete)+len(unasked), removed)
 	if p.guardOf = guardOf; guardOf != "" {
 		err = w.keepLimits(app, &p)
 	}

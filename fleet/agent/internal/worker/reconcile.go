@@ -138,6 +138,7 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	if err != nil {
 		return st, 0, err
 	}
+	v.Text = s.succession.explain(v.Text)
 	st.State, st.Text = v.State, v.Text
 	if err := w.notePostponed(ctx, key, s, &st); err != nil {
 		return st, 0, err
@@ -162,7 +163,7 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	case back:
 	case v.State == wire.StateHealthy:
 		err = w.passed(ctx, a, key, s)
-		if s.sparesInUse { // a full apply prunes
+		if len(s.inUse)+len(s.succession.routes) > 0 { // a full apply prunes
 			s.verified = time.Time{}
 			w.queue.Add(a.Name)
 		}
@@ -245,7 +246,8 @@ func rolledBack(v health.Verdict, reason string) (wire.State, string) {
 func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App, back bool, s *appState, st wire.AppStatus) (waits string, err error) {
 	key := run.Key()
 	moved := s.done == key && w.pruningMoved(ctx, a.Name, s)
-	if s.stale.Swap(false) || moved || w.guardOutdated(ctx, s) {
+	switches := s.done == key && len(s.succession.routes) > 0 && w.allHealthy(ctx, s.succession.successors)
+	if s.stale.Swap(false) || moved || switches || w.guardOutdated(ctx, s) {
 		s.verified = time.Time{}
 	}
 	if s.done == key && time.Since(s.verified) <= w.cfg.Pace.Verify {
@@ -259,7 +261,14 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 		return "", fmt.Errorf("the bundle is that of the app %s", b.App)
 	}
 	restored := s.trial.StartsRestored(key)
-	if on := w.waitsFor(want, b, restored); on != "" && s.done != key && ((!back && s.placement.undoes == nil && !s.putBack()) || restored) {
+	var on string
+	if !back && s.placement.reason == asPutBack {
+		on = w.rejectedDependency(b)
+	}
+	if on == "" && ((!back && s.placement.undoes == nil && !s.putBack()) || restored) {
+		on = w.waitsFor(want, b, restored)
+	}
+	if on != "" && s.done != key {
 		inv, _, err := records.ReadInventory(ctx, w.cfg.KV, a.Name)
 		if err != nil {
 			return "", err

@@ -121,7 +121,8 @@ type appState struct {
 	replaced sets.Set[string] // stuck pods that were deleted for that release
 	stale    atomic.Bool      // another app has changed configuration that this one reads
 
-	sparesInUse bool // objects that left the app stay until the release is healthy; see spareInUse
+	inUse      []cluster.Ref // have left the app, and stay until the release is healthy; see spareInUse
+	succession succession
 
 	logs logState
 
