@@ -39,6 +39,8 @@ type Finding struct {
 	Labels map[string]string // of the site; shared
 	// Since is when the problem began; zero if only the passes can tell.
 	Since time.Time
+	// Stopped is when the outage of a CannotTrade began, which may have had another cause then.
+	Stopped time.Time
 	// Delay is how long the problem must last before it fires. It never fires before NotBefore.
 	Delay     time.Duration
 	NotBefore time.Time

@@ -175,7 +175,11 @@ func (g *grouping) open(scope Scope, first *candidate) *Group {
 
 func (g *grouping) add(group *Group, c *candidate) {
 	s := g.state
-	m := &Member{Key: c.Key, Text: c.Text, Since: c.began().UTC().Truncate(time.Second), Critical: c.Critical, labels: c.Labels, seen: g.now}
+	since := c.began()
+	if !c.Stopped.IsZero() { // the candidate may have outlived an earlier, short outage
+		since = c.Stopped
+	}
+	m := &Member{Key: c.Key, Text: c.Text, Since: since.UTC().Truncate(time.Second), Critical: c.Critical, labels: c.Labels, seen: g.now}
 	m.Remedy, m.fired, m.release = c.Remedy, g.now, c.Release
 	if before, returned := s.resolved[c.Key]; returned {
 		m.Flaps = before.flaps + 1

@@ -58,8 +58,8 @@ func (m *Member) followOutage(f *Finding, now time.Time) (changed bool) {
 	if m.Type != alertapi.CannotTrade || f.Stale {
 		return false
 	}
-	if !m.gone.IsZero() && f.Since.After(m.Since) {
-		m.Since, m.news, changed = f.Since.UTC(), m.release != f.Release, true
+	if !m.gone.IsZero() && f.Stopped.After(m.Since) {
+		m.Since, m.news, changed = f.Stopped.UTC(), m.release != f.Release, true
 	}
 	if !m.news {
 		m.release = f.Release

@@ -57,7 +57,10 @@ func appendVerdict(found []Finding, site *api.Site, now time.Time) []Finding {
 		f.Delay = 0
 	}
 	if f.Type == alertapi.CannotTrade {
-		f.Release = st.Desired
+		f.Release, f.Stopped = st.Desired, f.Since
+		if t.StoppedAt != nil {
+			f.Stopped = t.StoppedAt.Time
+		}
 	}
 	f.Text, f.Remedy = state.Words()+": "+t.Text, t.RemedyFor(site.Name)
 	return append(found, f)

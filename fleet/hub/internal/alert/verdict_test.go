@@ -127,3 +127,22 @@ func TestAReturningOutageIsTrue(t *testing.T) {
 		t.Errorf("the outage after a release began at %s, and the message says %s", began, sent[1].View.Since)
 	}
 }
+
+func TestAnAlertGivesTheStartOfThePresentOutage(t *testing.T) {
+	w := newWorld(t, 1)
+	state := func(state wire.TradeState, cause string, lasts time.Duration) {
+		w.setVerdict(0, state, cause, "")
+		w.run(lasts)
+	}
+	state(wire.CanTrade, "", time.Minute)
+	state(wire.CannotTrade, "CheckFailed", 20*time.Second)
+	state(wire.CanTrade, "", 20*time.Second)
+	began := w.now
+	for _, cause := range []string{"CheckFailed", "AppStopped", "CheckFailed", "AppStopped"} {
+		state(wire.CannotTrade, cause, map[string]time.Duration{"CheckFailed": 10 * time.Second, "AppStopped": 5 * time.Second}[cause])
+		views := w.state.Views(w.filter, 1)
+		if len(views) == 0 || !views[0].Since.Equal(began) {
+			t.Fatalf("with %s, the outage began at %s, and the alerts are %+v", cause, began, views)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
+	"github.com/atollhq/atoll/fleet/internal/blame"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/rollout"
@@ -108,8 +109,8 @@ func (a *answer) otherFailures() (text string) {
 	runs := a.verdict() == rollout.Healthy
 	for _, st := range slices.SortedFunc(slices.Values(a.reported), func(x, y wire.AppStatus) int { return cmp.Compare(x.Name, y.Name) }) {
 		_, unfit := a.site.Unfit[st.Name]
-		goesBack := statustext.Parse(st.Text).Rollback == statustext.RollingBack
-		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && (runs || goesBack || v != rollout.Changing) {
+		suspect := statustext.Parse(st.Text).Rollback == statustext.RollingBack || blame.OnTrial(st.Text)
+		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && (runs || suspect || v != rollout.Changing) {
 			text += "\n" + a.describe(&st)
 		}
 	}

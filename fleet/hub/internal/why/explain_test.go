@@ -11,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
+	"github.com/atollhq/atoll/fleet/internal/blame"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/rollout"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -106,6 +107,11 @@ func TestWhy(t *testing.T) {
 		{"the app went back", "menu", (*shop).menuFails, "menu: rolled back: no such image"},
 		{"some app went back", "", (*shop).menuFails, "menu: rolled back: no such image"},
 		{"the worst of two", "", func(s *shop) { s.menuFails(); s.reports("pos", wire.StateProgressing, "pos 2", "pos 2", "starts") }, "menu: rolled back: no such image"},
+		{"every suspect", "", func(s *shop) {
+			s.two()
+			s.reports("pos", wire.StateProgressing, "pos 2", "pos 2", blame.AwaitsProof)
+			s.reports("menu", wire.StateProgressing, "menu 2", "menu 2", blame.PutBack)
+		}, "pos: " + blame.AwaitsProof + "\nmenu: " + blame.PutBack},
 		{"every failing app", "", func(s *shop) {
 			s.menuFails()
 			s.reports("pos", wire.StateFailed, "pos 1", "pos 2", "")
