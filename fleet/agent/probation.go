@@ -82,13 +82,14 @@ func (t *talk) judgedTrade(work *worker.Worker) func(context.Context) wire.Trade
 		down := t.boxes.Down()
 		unmarked := slices.DeleteFunc(strings.Fields(o.Trade.Silent), func(name string) bool { return slices.Contains(down, name) })
 		o.Down, o.Ready = slices.Concat(down, unmarked, work.ScaledDown()), o.Trade.Ready && len(unmarked) == 0
+		o.Started = o.Trade.Started && len(unmarked) == 0
 		o.Disturbed = (t.cfg.Operations != nil && t.cfg.Operations.Disturbed() != "") || t.orders.WhyStopped() != ""
 		undecided := t.judge.Observe(o)
 		if undecided {
 			t.activator.Wake()
 		}
 		verdict := t.judge.Explain()
-		verdict.Ready, verdict.Silent = false, "" // a change of these alone is no news for the hub
+		verdict.Ready, verdict.Started, verdict.Silent = false, false, "" // a change of these alone is no news for the hub
 		return verdict
 	}
 }

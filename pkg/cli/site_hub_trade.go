@@ -23,8 +23,10 @@ func wireTrade(verdict func(context.Context) status.Trade) func(context.Context)
 				expiring.Certificates = append(expiring.Certificates, wire.ExpiringCertificate(c))
 			}
 		}
+		onItsWay := func(r status.TradeReason) bool { return mayEndByItself(r) && !r.Started }
 		return wire.Trade{
-			Expiring: expiring, Ready: !slices.ContainsFunc(v.Reasons, mayEndByItself), Silent: silentServers(v),
+			Ready: !slices.ContainsFunc(v.Reasons, mayEndByItself), Started: !slices.ContainsFunc(v.Reasons, onItsWay),
+			Expiring: expiring, Silent: silentServers(v),
 			State: wire.TradeState(v.State), Cause: string(v.Cause().Cause), Text: wire.OneLine(v.Text()), Remedy: wire.OneLine(v.Cause().Remedy), Checks: v.Checks,
 		}
 	}

@@ -74,6 +74,8 @@ type TradeReason struct {
 	Remedy string     `json:"remedy,omitempty"`
 	// Names are the apps, checks or servers that Text is about.
 	Names []string `json:"names,omitempty"`
+	// Started is set with AppStopped if each of the apps has a pod whose containers have started. It is not sent.
+	Started bool `json:"-"`
 }
 
 // Cause returns the most important problem, or the zero value.

@@ -24,10 +24,13 @@ type rollbackCase struct {
 }
 
 func rollbackCases() []rollbackCase {
-	one := (*teamShop).pushBadTill
+	one, unready := (*teamShop).pushBadTill, (*teamShop).pushBadPolicyUnderAProbe
 	return []rollbackCase{
 		{name: "one", title: "A till that refuses sales", push: one},
 		{name: "service", title: "A Service that selects nothing", push: (*teamShop).pushBadService},
+		{name: "policy", title: "A policy that cuts off the database", push: func(s *teamShop, _ string) (appChange, []appChange) {
+			return s.pushBadPolicy(), nil
+		}},
 		{name: "three", title: "A bad policy before two good pushes", push: (*teamShop).pushBadPolicyOfThree},
 		{name: "ten", title: "A bad till among nine good pushes", push: (*teamShop).pushBadTillOfTen},
 		{name: "together", title: "A bad Service and four good pushes of its owner, after a cut uplink", push: (*teamShop).pushWhileCutOff},
@@ -37,6 +40,9 @@ func rollbackCases() []rollbackCase {
 		{name: "death", title: "A bad till, and the leader dies", push: one, fault: (*teamShop).killLeader},
 		{name: "power", title: "A power cut, without a push", fault: (*teamShop).cutAllPower},
 		{name: "power", title: "A bad till, and a power cut", push: one, fault: (*teamShop).cutAllPower},
+		{name: "unready", title: "A policy keeps the till unready, and atoll restarts on the leader", push: unready, fault: (*teamShop).restartLeader},
+		{name: "unready", title: "The same policy, and the leader dies", push: unready, fault: (*teamShop).killLeader},
+		{name: "unready", title: "The same policy, and a power cut", push: unready, fault: (*teamShop).cutAllPower},
 	}
 }
 
@@ -139,12 +145,24 @@ func (s *teamShop) pushBadService(string) (bad appChange, good []appChange) {
 	return s.pushApp(s.pos, "till", map[string]string{file: broken}), nil
 }
 
-// pushBadPolicyOfThree makes the bad push the least likely suspect.
-func (s *teamShop) pushBadPolicyOfThree(version string) (bad appChange, good []appChange) {
+func (s *teamShop) pushBadPolicy() appChange {
 	const policy = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: rule}, " +
 		"spec: {podSelector: {matchLabels: {app: db}}, policyTypes: [Ingress]}}\n"
-	bad = s.pushApp(s.work, "security", map[string]string{"security/app.yaml": "namespace: pos\n", "security/policy.yaml": policy})
-	return bad, []appChange{s.releaseTill(posTill{version: version}), s.releaseBoard(version)}
+	return s.pushApp(s.work, "security", map[string]string{"security/app.yaml": "namespace: pos\n", "security/policy.yaml": policy})
+}
+
+// pushBadPolicyOfThree makes the bad push the least likely suspect.
+func (s *teamShop) pushBadPolicyOfThree(version string) (bad appChange, good []appChange) {
+	return s.pushBadPolicy(), []appChange{s.releaseTill(posTill{version: version}), s.releaseBoard(version)}
+}
+
+// pushBadPolicyUnderAProbe first releases a till whose readiness probe asks the database.
+func (s *teamShop) pushBadPolicyUnderAProbe(version string) (bad appChange, good []appChange) {
+	const file = "till/templates/till.yaml"
+	manifest := s.tillFiles(posTill{version: version})[file]
+	probing := strings.Replace(manifest, "tcpSocket: {port: 8080}", "httpGet: {path: /healthz, port: 8080}", 1)
+	s.awaitPassed(s.pushApp(s.pos, "till", map[string]string{file: probing}))
+	return s.pushBadPolicy(), nil
 }
 
 func (s *teamShop) pushBadTillOfTen(version string) (bad appChange, good []appChange) {

@@ -58,6 +58,8 @@ type Trade struct {
 
 	// The rest stays at the site. Ready is set while no app, volume or network that a sale may need is down.
 	Ready bool `json:"-"`
+	// Started is Ready, except that pods whose containers have started need not be ready.
+	Started bool `json:"-"`
 	// Silent has the names of the servers that do not answer or are not ready, separated by spaces.
 	Silent string `json:"-"`
 }

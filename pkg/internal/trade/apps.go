@@ -34,6 +34,7 @@ type App struct {
 	Object    string // as kubectl takes it: statefulset/db
 	Need      Need
 	Running   bool
+	Started   bool     // a pod has come as far as the node can bring it, and yet is not ready
 	Why       string   // the app is not running, if that is known
 	Claims    []string // of its pods, as NAMESPACE/NAME
 }
@@ -134,11 +135,26 @@ func (a *App) add(pod *corev1.Pod, whyStuck func(*corev1.Pod) string) {
 	} else if a.Why == "" {
 		a.Why = whyStuck(pod)
 	}
+	a.Started = a.Started || startedInVain(pod)
 	for _, v := range pod.Spec.Volumes {
 		if claim := v.PersistentVolumeClaim; claim != nil {
 			a.Claims = append(a.Claims, pod.Namespace+"/"+claim.ClaimName)
 		}
 	}
+}
+
+// startedInVain reports whether a pod's own containers keep it unready. The pod of a dead node does not count: its
+// containers were ready when the kubelet last reported.
+func startedInVain(pod *corev1.Pod) bool {
+	onItsWay := func(c corev1.ContainerStatus) bool {
+		waiting, ended := c.State.Waiting, c.State.Terminated
+		beingCreated := waiting != nil && slices.Contains([]string{"", "ContainerCreating", "PodInitializing"}, waiting.Reason)
+		lostInBoot := ended != nil && ended.Reason == "Unknown"
+		return beingCreated || lostInBoot
+	}
+	unready := func(c corev1.ContainerStatus) bool { return !c.Ready }
+	containers := pod.Status.ContainerStatuses
+	return pod.DeletionTimestamp == nil && slices.ContainsFunc(containers, unready) && !slices.ContainsFunc(containers, onItsWay)
 }
 
 // named makes the names unambiguous, and sorts by them.

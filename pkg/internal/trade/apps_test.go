@@ -60,3 +60,28 @@ func TestGuestsDoNotDecideTheVerdict(t *testing.T) {
 		}
 	}
 }
+
+func TestAppsThatHaveStarted(t *testing.T) {
+	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
+	waiting := func(reason string) corev1.ContainerState {
+		return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}
+	}
+	for name, row := range map[string]struct {
+		containers []corev1.ContainerStatus
+		started    bool
+	}{
+		"not scheduled":      {nil, false},
+		"waits for a volume": {[]corev1.ContainerStatus{{State: waiting("ContainerCreating")}}, false},
+		"on a dead node":     {[]corev1.ContainerStatus{{State: running, Ready: true}}, false},
+		"lost in a boot":     {[]corev1.ContainerStatus{{State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Unknown"}}}}, false},
+		"fails its probe":    {[]corev1.ContainerStatus{{State: running}, {State: running, Ready: true}}, true},
+		"crashes":            {[]corev1.ContainerStatus{{State: waiting("CrashLoopBackOff")}}, true},
+	} {
+		var pod corev1.Pod
+		pod.Namespace, pod.Name, pod.Status.ContainerStatuses = "shop", "till", row.containers
+		facts := trade.Facts{Apps: trade.Apps(nil, []corev1.Pod{pod}, func(*corev1.Pod) string { return "" })}
+		if cause := trade.Decide(facts).Cause(); cause.Cause != status.AppStopped || cause.Started != row.started {
+			t.Errorf("%s: %+v", name, cause)
+		}
+	}
+}

@@ -215,9 +215,9 @@ func (f Facts) appReasons() (out []reason) {
 		}
 		// An app that is merely not ready usually waits for the one whose cause is known.
 		first := down[max(0, slices.IndexFunc(down, func(a App) bool { return a.Why != "" }))]
-		r := status.TradeReason{Cause: status.AppStopped}
+		r := status.TradeReason{Cause: status.AppStopped, Started: true}
 		for _, a := range down {
-			r.Names = append(r.Names, a.Name)
+			r.Names, r.Started = append(r.Names, a.Name), r.Started && a.Started
 		}
 		r.Text = prose.List(r.Names) + prose.Pick(len(down), " is not running", " are not running")
 		if first.Why != "" {

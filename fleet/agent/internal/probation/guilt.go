@@ -19,8 +19,10 @@ func (s *state) conclude(v view) {
 	}
 	group := s.related(out[0])
 	accused := slices.MaxFunc(group, func(a, b *suspect) int { return a.ID - b.ID }) // the site has run only the newest
+	others := filter(out, func(p *suspect) bool { return !slices.Contains(group, p) })
+	newcomer := slices.ContainsFunc(others, func(p *suspect) bool { return p.Returns == 0 })
 	switch {
-	case out[0].Returns >= maxReturns, len(filter(out, func(p *suspect) bool { return !slices.Contains(group, p) })) == 0:
+	case len(others) == 0, out[0].Returns >= maxReturns && !newcomer:
 		s.convict(accused)
 	case !slices.ContainsFunc(out, s.passed): // passing again would not clear a suspect that fails late
 		accused.Accused = true

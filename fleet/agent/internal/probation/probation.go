@@ -38,7 +38,8 @@ type Judge struct {
 	mu        sync.Mutex
 	site      timeline
 	steppedAt time.Time
-	changedAt time.Time // when the judge last saw a release activated, or else the start of the term
+	changedAt time.Time      // when the judge last saw a release activated, or else the start of the term
+	apps      map[string]App // as Assess last saw them
 	store     *store
 	loaded    bool // store agrees with the datastore
 }
@@ -69,6 +70,9 @@ func New(cfg Config) *Judge {
 func (j *Judge) Observe(o Observation) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	// A bad push may be what keeps the pods unready, and waiting for them would then take the whole Times.Recovery.
+	suspicious := func(p *suspect) bool { return j.store.fresh(p) && !p.Fix }
+	o.Ready = o.Ready || (o.Started && slices.ContainsFunc(j.store.those(running, takenBack), suspicious))
 	j.site.observe(o, time.Now())
 	return len(j.store.those(running, takenBack, unproven)) > 0
 }
@@ -162,13 +166,11 @@ func (j *Judge) Assess(ctx context.Context, active, assigned map[string]wire.App
 		j.steppedAt, v.apps = j.site.at, map[string]App{}
 		activeKeys := s.keysIn(active, false)
 		s.follow(activeKeys, s.keysIn(assigned, true))
+		latest := s.latest()
 		for app, key := range s.targets() {
-			facts := j.cfg.Facts(app, activeKeys[app] == "")
-			if activeKeys[app] != key {
-				facts.Phase = Starting
-			}
-			v.apps[app] = facts
+			v.apps[app] = latest[app].recall(j.cfg.Facts(app, activeKeys[app] == ""), activeKeys[app], key)
 		}
+		j.apps = v.apps
 		s.step(v)
 		j.checkRestarts(ctx, v)
 		for app, key := range s.targets() {

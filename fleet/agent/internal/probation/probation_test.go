@@ -204,6 +204,19 @@ func TestEvidenceEndsAWait(t *testing.T) {
 				}
 			})
 		})
+		t.Run(name+", and a policy keeps the till unready", func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newShop(t)
+				s.probesSales, s.apps["till"].role = true, probation.Needed
+				s.good("till", 44)
+				s.bad("policy", 4)
+				row.fault(s)
+				s.live(60)
+				if s.closed > row.own+20 {
+					t.Errorf("closed for %d s", s.closed)
+				}
+			})
+		})
 	}
 }
 

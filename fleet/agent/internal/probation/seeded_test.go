@@ -47,7 +47,7 @@ func TestSeededShops(t *testing.T) {
 }
 
 func (s *shop) busyHour(r *rand.Rand, calm bool) (pushes []pushed) {
-	s.apps["till"].role = probation.Role(r.IntN(2))
+	s.apps["till"].role, s.probesSales = probation.Role(r.IntN(2)), r.IntN(4) == 0
 	for range 3 + r.IntN(10) {
 		name := []string{"board", "policy", "till"}[r.IntN(3)]
 		a := s.apps[name]

@@ -54,6 +54,8 @@ type shop struct {
 	readyAt        int // when the pods are ready again after a boot or a node's death
 	unnoticed      int // how long the checks have failed
 	flaky          func() bool
+	probesSales    bool // the till's readiness probe fails while no sale works
+	unsureUntil    int  // the deadline of a till that the worker has not seen ready since the election
 	cause          string
 	closed, traded int
 	moves          []string
@@ -91,6 +93,7 @@ func (s *shop) boot(closedFor int) {
 }
 
 func (s *shop) elect(uptime time.Duration) {
+	s.unsureUntil = s.now + 300
 	s.judge = probation.New(probation.Config{
 		KV: s.kv, Times: s.Times, Uptime: uptime, Facts: s.facts, Restarts: s, Log: slog.New(slog.DiscardHandler),
 	})
@@ -108,6 +111,9 @@ func (s *shop) facts(name string, _ bool) probation.App {
 	}
 	if a.serving != a.active {
 		return probation.App{Phase: probation.Starting, Role: a.role, Interrupts: a.releases[a.active].down}
+	}
+	if name == "till" && s.probesSales && s.now < s.unsureUntil {
+		return probation.App{Phase: probation.Starting, Role: a.role, Interrupts: true}
 	}
 	return probation.App{Phase: probation.Started, Role: a.role}
 }
@@ -202,7 +208,7 @@ func (s *shop) step(seconds int) {
 	time.Sleep(time.Duration(seconds) * time.Second)
 	s.now += seconds
 	if s.sells() {
-		s.failing = 0
+		s.failing, s.unsureUntil = 0, 0
 	} else {
 		s.failing, s.closed = s.failing+seconds, s.closed+seconds
 	}
@@ -214,7 +220,8 @@ func (s *shop) step(seconds int) {
 	if s.judge.Urgent() || s.Trade.State == wire.CannotTrade {
 		noticesAfter = 2
 	}
-	s.Ready = s.now > s.readyAt && s.cause == "CheckFailed"
+	s.Started = s.now > s.readyAt && s.cause == "CheckFailed"
+	s.Ready = s.Started && (!s.probesSales || s.failing == 0)
 	was := s.Trade.State
 	s.Trade = wire.Trade{State: wire.CannotTrade, Cause: s.cause}
 	if s.unnoticed < noticesAfter {

@@ -67,7 +67,10 @@ type change struct {
 	// Activated is unset while the change is only announced: the power may fail before the activation.
 	Activated bool `json:"activated,omitempty"`
 	Passed    bool `json:"passed,omitempty"`
+	// Ran is the key of the app's active release once that has started. Only the app's last change has it up to date.
+	Ran string `json:"ran,omitempty"`
 
+	ranInTerm                  bool
 	started, withdrawn, logged bool
 	tradedWithout              time.Duration // since the worker has withdrawn the release
 	traded, watched            time.Duration // of trade since the start: without a break, and in all

@@ -1,6 +1,7 @@
 package probation
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -38,7 +39,7 @@ func (j *Judge) Statuses() map[string]report.Probation {
 	for app, last := range s.latest() {
 		record := s.probation(last)
 		p := report.Probation{
-			Wanted: last.Bundle, Before: bundleOf(record.Before), Since: record.Since, Failure: record.Failure,
+			Proof: j.site.last.Times.Proof, Wanted: last.Bundle, Before: bundleOf(record.Before), Since: record.Since, Failure: record.Failure,
 			RolledBack: record.RolledBack(), Tentative: record.Tentative, Unexplained: s.Search.unexplained() && !j.site.open(),
 			Unproven: slices.ContainsFunc(s.undone(app), func(c *change) bool { return s.suspectOf(c).Standing == unproven }),
 			Returned: slices.ContainsFunc(s.chain(app), func(c *change) bool { return s.suspectOf(c).Returns > 0 }),
@@ -87,7 +88,8 @@ func (j *Judge) Explain() wire.Trade {
 	held := filter(s.Changes, s.heldInVain)
 	switch undos := filter(held, func(c *change) bool { return c.Undo }); {
 	case len(undos) > 0:
-		trade.Remedy = "the site does not take back the undo or revert of " + appsOf(undos) + "; if that has closed the shop, " +
+		trade.Remedy = "look for a cause outside the releases first, such as the payment provider or a change by hand; " +
+			"the site does not take back the undo or revert of " + appsOf(undos) + ": if that has closed the shop, " +
 			"run `atoll fleet rollout resume` on the undone rollout, or push the reverted change again"
 	case trade.Cause == "CheckFailed" && len(held) == 0: // whose usual remedy is an undo
 		trade.Remedy = "no release explains the outage: taking recent ones back did not help; read the app's log, " +
@@ -101,6 +103,7 @@ func (j *Judge) progress(v view) string {
 	s := j.store
 	suspected := filter(s.Changes, func(c *change) bool { return slices.Contains(s.eligible(v), s.suspectOf(c)) })
 	out := filter(suspected, func(c *change) bool { return slices.Contains(s.undone(c.App), c) })
+	starting := filter(s.Changes, func(c *change) bool { return j.apps[c.App].Phase == Starting && j.apps[c.App].Role != Unneeded })
 	text := "the site suspects the last change of " + appsOf(suspected) + ", and "
 	switch {
 	case len(suspected) == 0:
@@ -110,10 +113,14 @@ func (j *Judge) progress(v view) string {
 	case v.recovering:
 		until := j.site.accidentAt.Add(v.times.Recovery).UTC().Format(time.TimeOnly)
 		return text + "waits for pods and volumes after a restart or a fault, until " + until + " UTC at the latest"
-	case len(out) > 0:
-		return text + "has taken back " + appsOf(out)
+	case len(out) > 0 && s.Search != nil:
+		return text + "has taken back " + appsOf(out) + "; it goes on searching " + seconds(s.Search.patience(v)) + " after those pods have started"
+	case len(starting) > 0:
+		return text + "acts once the pods of " + appsOf(starting) + " have started, at the latest at their progressDeadline"
+	case slices.ContainsFunc(s.eligible(v), func(p *suspect) bool { return s.fresh(p) && !p.Fix }):
+		return text + "acts after " + seconds(v.times.Confirm) + " of outage"
 	}
-	return text + "acts once the changed pods have started, at the latest at the app's deadline"
+	return text + "acts after " + seconds(v.times.Outage) + " of outage"
 }
 
 func appsOf(changes []*change) string {
@@ -124,3 +131,5 @@ func appsOf(changes []*change) string {
 	}
 	return prose.Some(slices.Sorted(maps.Keys(apps)), mostNamed)
 }
+
+func seconds(d time.Duration) string { return fmt.Sprintf("%g s", d.Seconds()) }

@@ -63,6 +63,23 @@ func (s *state) noteWithdrawn(v view) {
 	}
 }
 
+// recall corrects the worker's facts about the app of which c is the last change. A new leader's worker takes every
+// unready pod for one that is starting. If another push keeps that pod unready, the app would excuse the outage until
+// its deadline.
+func (c *change) recall(facts App, active, target string) App {
+	switch {
+	case active != target:
+		c.Ran, facts.Phase = "", Starting
+	case facts.Phase == Started:
+		c.Ran, c.ranInTerm = active, true
+	case c.Ran != active:
+		c.Ran = ""
+	case facts.Phase == Starting && c.Ran != "" && !c.ranInTerm:
+		facts.Phase, facts.Interrupts = Started, false
+	}
+	return facts
+}
+
 func (c *change) tick(v view, inEffect bool) {
 	started := inEffect && v.apps[c.App].Phase == Started
 	switch {

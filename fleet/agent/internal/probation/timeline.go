@@ -16,6 +16,8 @@ type Observation struct {
 	Down []string
 	// Ready is set while no pod or volume is on its way, so that waiting would not reopen the site.
 	Ready bool
+	// Started is Ready, except that pods whose containers have started need not be ready.
+	Started bool
 	// Disturbed is set while an operation stops nodes or apps on purpose.
 	Disturbed bool
 }
