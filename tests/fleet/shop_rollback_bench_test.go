@@ -28,9 +28,7 @@ func rollbackCases() []rollbackCase {
 	return []rollbackCase{
 		{name: "one", title: "A till that refuses sales", push: one},
 		{name: "service", title: "A Service that selects nothing", push: (*teamShop).pushBadService},
-		{name: "policy", title: "A policy that cuts off the database", push: func(s *teamShop, _ string) (appChange, []appChange) {
-			return s.pushBadPolicy(), nil
-		}},
+		{name: "policy", title: "A policy that cuts off the database", push: (*teamShop).pushBadPolicy},
 		{name: "three", title: "A bad policy before two good pushes", push: (*teamShop).pushBadPolicyOfThree},
 		{name: "ten", title: "A bad till among nine good pushes", push: (*teamShop).pushBadTillOfTen},
 		{name: "together", title: "A bad Service and four good pushes of its owner, after a cut uplink", push: (*teamShop).pushWhileCutOff},
@@ -138,22 +136,24 @@ func (s *teamShop) pushBadTill(version string) (bad appChange, good []appChange)
 	return s.releaseTill(posTill{version: version + "-wrong"}), nil
 }
 
-func (s *teamShop) pushBadService(string) (bad appChange, good []appChange) {
+func (s *teamShop) pushBadService(version string) (bad appChange, good []appChange) {
 	const file = "till/templates/till.yaml"
 	manifest := s.tillFiles(posTill{version: "1"})[file]
-	broken := strings.Replace(manifest, "spec: {selector: {app: till}", "spec: {selector: {app: none}", 1)
+	broken := strings.Replace(manifest, "spec: {selector: {app: till}", "spec: {selector: {app: none-"+version+"}", 1)
 	return s.pushApp(s.pos, "till", map[string]string{file: broken}), nil
 }
 
-func (s *teamShop) pushBadPolicy() appChange {
-	const policy = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: rule}, " +
+// pushBadPolicy puts the version into the policy's name, because the hub holds back content that has halted before.
+func (s *teamShop) pushBadPolicy(version string) (bad appChange, good []appChange) {
+	policy := "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: rule-" + version + "}, " +
 		"spec: {podSelector: {matchLabels: {app: db}}, policyTypes: [Ingress]}}\n"
-	return s.pushApp(s.work, "security", map[string]string{"security/app.yaml": "namespace: pos\n", "security/policy.yaml": policy})
+	return s.pushApp(s.work, "security", map[string]string{"security/app.yaml": "namespace: pos\n", "security/policy.yaml": policy}), nil
 }
 
 // pushBadPolicyOfThree makes the bad push the least likely suspect.
 func (s *teamShop) pushBadPolicyOfThree(version string) (bad appChange, good []appChange) {
-	return s.pushBadPolicy(), []appChange{s.releaseTill(posTill{version: version}), s.releaseBoard(version)}
+	bad, _ = s.pushBadPolicy(version)
+	return bad, []appChange{s.releaseTill(posTill{version: version}), s.releaseBoard(version)}
 }
 
 // pushBadPolicyUnderAProbe first releases a till whose readiness probe asks the database.
@@ -162,7 +162,7 @@ func (s *teamShop) pushBadPolicyUnderAProbe(version string) (bad appChange, good
 	manifest := s.tillFiles(posTill{version: version})[file]
 	probing := strings.Replace(manifest, "tcpSocket: {port: 8080}", "httpGet: {path: /healthz, port: 8080}", 1)
 	s.awaitPassed(s.pushApp(s.pos, "till", map[string]string{file: probing}))
-	return s.pushBadPolicy(), nil
+	return s.pushBadPolicy(version)
 }
 
 func (s *teamShop) pushBadTillOfTen(version string) (bad appChange, good []appChange) {
