@@ -154,6 +154,8 @@ func (p *Plugin) Validate(ctx context.Context, a admission.Attributes, _ admissi
 		if errs := checkSelector(&o.Spec.Selector); len(errs) > 0 {
 			return apierrors.NewInvalid(a.GetKind().GroupKind(), o.Name, errs)
 		}
+	case *api.Source:
+		warnOfIgnoredFields(ctx, o.Spec)
 	case *api.Window:
 		return p.validateWindow(ctx, a, o)
 	case *api.Rollout:
