@@ -186,5 +186,6 @@ func (c Config) warnings() []string {
 	if c.Role == Server && !c.SecretsEncryption {
 		out = append(out, "secrets-encryption is false: Secret objects lie on disk as they are")
 	}
+	out = append(out, c.bucketWarnings()...)
 	return append(out, c.externalDatastoreWarnings()...)
 }

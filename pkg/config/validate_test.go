@@ -249,6 +249,11 @@ func TestWarnings(t *testing.T) {
 			"snapshots of an external datastore", "datastore-endpoint: postgres://db/atoll\nsnapshot-copy: /mnt\netcd-snapshot-retention: 9\n",
 			"remove snapshot-retention, snapshot-copy",
 		},
+		{
+			"settings of a bucket without one", "etcd-s3-region: eu-north-1\nsnapshot-s3-credentials: /keys\nsnapshot-s3-ca-file: /ca\nsnapshot-s3-virtual-host: true\n",
+			"set snapshot-s3, or remove snapshot-s3-region, snapshot-s3-credentials, snapshot-s3-ca-file, snapshot-s3-virtual-host",
+		},
+		{"a bucket", "snapshot-s3: https://s3.example/backups\nsnapshot-s3-credentials: /keys\n", ""},
 		{"nothing special", "debug: true\n", ""},
 	} {
 		l, err := config.Load(server(t, row.yaml))
@@ -277,6 +282,7 @@ func TestDerived(t *testing.T) {
 		}
 	}
 	c.ServiceCIDR, c.ClusterDNS, c.AdvertisePort, c.BindAddress, c.LocalStoragePath = prefix("192.168.7.240/28"), addr("192.168.7.250"), 443, addr("10.0.0.7"), "/volumes"
+	c.SnapshotDir = "/snapshots"
 	c.NodeIP, c.NodeExternalIP = []netip.Addr{addr("10.0.0.8")}, []netip.Addr{addr("203.0.113.9")}
 	for _, row := range []struct{ name, got, want string }{
 		{"API service", c.APIServiceIP().String(), "192.168.7.241"},
@@ -285,6 +291,7 @@ func TestDerived(t *testing.T) {
 		{"address", c.AdvertisedAddress(addr("10.0.0.7")).String(), "203.0.113.9"},
 		{"URL", c.LocalURL(), "https://10.0.0.7:6443"},
 		{"volumes", c.StoragePath(), "/volumes"},
+		{"snapshots", c.SnapshotPath(), "/snapshots"},
 	} {
 		if row.got != row.want {
 			t.Errorf("chosen %s = %s, want %s", row.name, row.got, row.want)
@@ -342,7 +349,8 @@ func TestTokenFiles(t *testing.T) {
 	} {
 		c := config.Default()
 		c.TokenFile, c.AgentTokenFile = filepath.Join(dir, row.file), filepath.Join(dir, row.file)
-		for _, read := range []func() (config.Secret, error){c.JoinToken, c.JoinAgentToken} {
+		c.HubTokenFile = c.TokenFile
+		for _, read := range []func() (config.Secret, error){c.JoinToken, c.JoinAgentToken, c.HubJoinToken} {
 			got, err := read()
 			if row.error != "" {
 				wantError(t, err, row.error)
