@@ -100,6 +100,7 @@ func serve(ctx context.Context, c *cli.Context, s Streams) error {
 	if err != nil {
 		return argument.Wrong(err)
 	}
+	warnOfIgnoredFlags(c, log)
 	closeAll, err := listen(ctx, c, &cfg)
 	if errors.Is(err, datastore.ErrCertificates) {
 		return argument.Wrong(err)
