@@ -107,6 +107,7 @@ func hubCommand(s Streams) *cli.Command {
 				return argument.Wrong(err)
 			}
 			log.Info("starting", "role", "hub", "version", version.Version, "dataDir", c.String("data-dir"))
+			warnOfReplicaFlags(c, log)
 			if c.String("binaries") == "" {
 				warnOfOwnBinary(log)
 			}
