@@ -109,6 +109,7 @@ func updateHosts(c *cli.Context, s Streams) error {
 }
 
 func showHostUpdate(c *cli.Context, s Streams, h *hubclient.Client, u *api.HostUpdate) (err error) {
+	warnOfTimeoutWithoutWait(c, s)
 	if c.Bool("wait") {
 		u, err = awaitHostUpdate(c.Context, h, u, c.Duration("timeout"), s.Err)
 	}

@@ -56,6 +56,9 @@ func TestLoginAndLogout(t *testing.T) {
 		{args: []string{"logout", "--local"}, down: true, says: "stays valid"},
 		{args: login("atolls_good"), saved: "atolls_good"},
 		{args: []string{"logout"}, says: "the hub has ended", ended: 1},
+		{args: login("atollu_good"), saved: "atollu_good", ended: 1},
+		{args: append(login("atolls_good"), "--additional"), saved: "atollu_good", ended: 1},
+		{args: []string{"logout", "--additional", hub.URL}, says: "the hub has ended", saved: "atollu_good", ended: 2},
 	} {
 		down.Store(step.down)
 		code, _, said := call(t, append([]string{"fleet"}, step.args...)...)

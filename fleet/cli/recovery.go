@@ -141,6 +141,9 @@ func recoverSite(c *cli.Context, s Streams, kind hubapi.RecoveryKind) error {
 	if err != nil {
 		return err
 	}
+	if kind == hubapi.Failback && c.IsSet("servers") && !request.NewNodes && r.Phase != hubapi.WaitingForNodes {
+		fmt.Fprintln(s.Err, "Warning: --servers has no effect, because the site keeps its nodes; add --new-nodes if they are lost.")
+	}
 	f := &follower{hub: h, keyFile: c.String("key"), log: s.Err}
 	if term.IsTerminal(s.In) {
 		f.terminal = s.In

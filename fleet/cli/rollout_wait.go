@@ -35,6 +35,7 @@ func withRolloutWait(s Streams, command *cli.Command) *cli.Command {
 		&cli.BoolFlag{Name: "allow-untried", Usage: "with --wait: succeed although no site has tried the change, because all are offline or postponed"},
 		cmdline.Timeout(0))
 	command.Action = withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
+		warnOfTimeoutWithoutWait(c, s)
 		switch {
 		case c.IsSet("wave") && !c.Bool("wait"):
 			return argument.Wrong(remedy.Wrap(errors.New("--wave says how long to wait"), "add --wait"))

@@ -52,6 +52,7 @@ func fleetRun(s Streams) *cli.Command {
 		Subcommands: []*cli.Command{
 			runList(s),
 			onRun("show", "show the result of a run at each site", func(c *cli.Context, h *hubclient.Client, name string) error {
+				warnOfTimeoutWithoutWait(c, s)
 				run, err := h.Run(c.Context, name, true)
 				if err != nil {
 					return err

@@ -69,6 +69,7 @@ func rekeySite(c *cli.Context, s Streams) error {
 	if err != nil {
 		return err
 	}
+	warnOfTimeoutWithoutWait(c, s)
 	answer, err := h.OrderRekey(c.Context, site, request)
 	if err != nil {
 		return err

@@ -39,6 +39,7 @@ func fleetStatus(s Streams) *cli.Command {
 			outputFlag(allFormats),
 		),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
+			warnOfTimeoutWithoutWait(c, s)
 			if c.Bool("wait") {
 				return cmdline.WithinTimeout(c, func(ctx context.Context) error { return watchStatus(ctx, s, c.String("output"), h) })
 			}
