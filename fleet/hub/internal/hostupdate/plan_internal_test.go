@@ -134,3 +134,32 @@ func TestAnUpdateWaitsForTheRestoreOfAGuest(t *testing.T) {
 	s.all[0].Status.Recovery.Sources = nil
 	s.round(time.Minute, hosts.Updating, 1)
 }
+
+func TestAllowDowntimeIncludesASiteWithOneServer(t *testing.T) {
+	for allow, orders := range map[bool]int{false: 0, true: 1} {
+		s := simulate(t, 1)
+		s.all[0].Status.Nodes, s.u.Spec.AllowDowntime = []api.SiteNode{{Role: "server"}}, allow
+		s.round(time.Minute, hosts.Updating, orders)
+		if allow && !s.all[0].Status.HostUpdate.AllowDowntime {
+			t.Error("the site's order does not allow the downtime")
+		}
+	}
+}
+
+func TestAnUpdateOfOneSiteLeavesTheOthers(t *testing.T) {
+	s := simulate(t, 3)
+	s.u.Spec.Selector, s.u.Spec.Site = nil, "s1"
+	s.round(time.Minute, hosts.Updating, 1)
+	if len(s.m.Members) != 1 || s.m.Members[0].Site != "s1" {
+		t.Errorf("the members are %v", s.m.Members)
+	}
+}
+
+func TestPromoteLetsAWavePass(t *testing.T) {
+	s := simulate(t, 3)
+	s.u.Spec.Waves = []api.Wave{{Count: 1, Approval: true}}
+	s.round(time.Minute, hosts.Updated, 1)
+	s.round(time.Hour, hosts.Updated, 0)
+	s.u.Spec.Promote = 1
+	s.round(time.Minute, hosts.Updating, 2)
+}
