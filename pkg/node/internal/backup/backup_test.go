@@ -152,3 +152,21 @@ func TestBucketOfTheOwner(t *testing.T) {
 		t.Errorf("a file that is no certificate: %v", err)
 	}
 }
+
+func TestSettingsReachThePlan(t *testing.T) {
+	cfg := config.Default()
+	plan := func() backup.Plan {
+		return checktest.Must(backup.NewPlan(cfg, func() egress.Policy { return egress.Policy{} }))
+	}
+	cfg.SnapshotS3, cfg.SnapshotS3Region, cfg.SnapshotS3VirtualHost = "https://s3.example/backups", "eu-north-1", true
+	if got := plan().S3(); got.Region != "eu-north-1" || !got.VirtualHost {
+		t.Errorf("the bucket is reached with %+v", got)
+	}
+	if plan().Schedule == (snapshot.Schedule{}) {
+		t.Error("there is no schedule by default")
+	}
+	cfg.DisableSnapshots = true
+	if plan().Schedule != (snapshot.Schedule{}) {
+		t.Error("disable-snapshots leaves a schedule")
+	}
+}

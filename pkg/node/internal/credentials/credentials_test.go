@@ -2,7 +2,12 @@ package credentials_test
 
 import (
 	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/atollhq/atoll/internal/checktest"
@@ -57,5 +62,30 @@ func TestConfiguredTokenWasRotated(t *testing.T) {
 	}
 	if err := server(dir, "that-of-another-site").EnsureTokens(next.CAHash()); err == nil || remedy.Of(err) == "" {
 		t.Errorf("the token of another site: %v", err)
+	}
+}
+
+func TestKubeconfigGetsItsModeAndGroup(t *testing.T) {
+	dir := t.TempDir()
+	p := layout.New(dir)
+	cfg := config.Default()
+	cfg.DataDir, cfg.Kubeconfig, cfg.KubeconfigMode = dir, filepath.Join(dir, "kubeconfig"), 0o640
+	_, err := credentials.Server{Config: cfg, Paths: p, Log: slog.New(slog.DiscardHandler), Clock: &pki.Clock{}}.Shared()
+	checktest.NoError(t, err)
+	checktest.NoError(t, os.WriteFile(p.Admin, slices.Concat(checktest.Must(os.ReadFile(p.ClientCA.Cert)), checktest.Must(os.ReadFile(p.ClientCA.Key))), 0o600))
+	gid := os.Getgid()
+	if os.Getuid() == 0 { // only root may give a file to a group of which it is no member
+		gid = 4242
+	}
+	cfg.KubeconfigGroup = strconv.Itoa(gid)
+	checktest.NoError(t, credentials.WriteAdminKubeconfig(cfg, p))
+	var st syscall.Stat_t
+	checktest.NoError(t, syscall.Stat(cfg.Kubeconfig, &st))
+	if st.Mode&0o777 != 0o640 || int(st.Gid) != gid {
+		t.Errorf("mode %o and group %d, want 640 and %d", st.Mode&0o777, st.Gid, gid)
+	}
+	cfg.KubeconfigGroup = "no-such-group"
+	if err := credentials.WriteAdminKubeconfig(cfg, p); !strings.Contains(remedy.Of(err), "create the group") {
+		t.Errorf("an unknown group: %v", err)
 	}
 }

@@ -126,3 +126,10 @@ func TestContainerdRestartsOnlyForWhatItReadsOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestTheSiteCanAcceptAnyCertificateOfARegistry(t *testing.T) {
+	n := &node{t: t, dir: t.TempDir()}
+	n.site.Spec.Registries.Configs = map[string]settings.Registry{"r:5000": {TLS: &settings.RegistryTLS{InsecureSkipVerify: true}}}
+	n.boot()
+	n.want("certs.d/r:5000/hosts.toml", "skip_verify = true")
+}

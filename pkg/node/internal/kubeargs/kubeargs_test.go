@@ -104,3 +104,35 @@ func TestSummary(t *testing.T) {
 		}
 	}
 }
+
+func TestSettingsReachTheComponents(t *testing.T) {
+	flags := func(lines ...string) []string {
+		cfg, addr := load(t, lines...).Config, netip.MustParseAddr("192.0.2.1")
+		p := layout.New(cfg.DataDir)
+		return slices.Concat(kubeargs.APIServer(cfg, p, addr, "https://etcd.example:2379").List(), kubeargs.Kubelet(cfg, p, addr).List())
+	}
+	const etcd = "datastore-endpoint: https://etcd.example:2379\n"
+	const login = etcd + "datastore-certfile: /cert\ndatastore-keyfile: /key"
+	defaults := flags("debug: false")
+	for _, row := range []struct{ setting, want string }{
+		{"advertise-address: 192.0.2.7", "--advertise-address=192.0.2.7"},
+		{"node-external-ip: 192.0.2.8", "--advertise-address=192.0.2.8"},
+		{"service-node-port-range: 20000-22000", "--service-node-port-range=20000-22000"},
+		{"cluster-domain: shop.internal", "--service-account-issuer=https://kubernetes.default.svc.shop.internal"},
+		{"audit-policy-file: /policy.yaml", "--audit-policy-file=/policy.yaml"},
+		{"enable-pprof: true", "--profiling=true"},
+		{"node-label: [till=1]", "--node-labels=till=1"},
+		{"node-taint: ['till=1:NoSchedule']", "--register-with-taints=till=1:NoSchedule"},
+		{etcd + "datastore-cafile: /ca", "--etcd-cafile=/ca"},
+		{login, "--etcd-certfile=/cert"},
+		{login, "--etcd-keyfile=/key"},
+	} {
+		if got := flags(row.setting); !slices.Contains(got, row.want) || slices.Contains(defaults, row.want) {
+			t.Errorf("%q does not make the difference %s: %v", row.setting, row.want, got)
+		}
+	}
+	encrypts := func(flag string) bool { return strings.HasPrefix(flag, "--encryption-provider-config=") }
+	if !slices.ContainsFunc(defaults, encrypts) || slices.ContainsFunc(flags("secrets-encryption: false"), encrypts) {
+		t.Error("secrets-encryption does not decide whether Secrets are encrypted")
+	}
+}

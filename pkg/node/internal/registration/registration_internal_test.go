@@ -93,3 +93,16 @@ func TestAServerKeepsTheNodeObjectOfItsName(t *testing.T) {
 		t.Errorf("the node of a former member: %v", err)
 	}
 }
+
+func TestANodeIDIsKeptAndDiffersBetweenNodes(t *testing.T) {
+	name := func(dir string) string {
+		p := layout.New(dir)
+		checktest.NoError(t, os.MkdirAll(filepath.Dir(p.NodeID), 0o755))
+		return checktest.Must(ChooseName(config.Config{NodeName: "till", WithNodeID: true}, p, slog.New(slog.DiscardHandler))).Node
+	}
+	dir := t.TempDir()
+	first, again, other := name(dir), name(dir), name(t.TempDir())
+	if len(first) != len("till-0123abcd") || again != first || other == first {
+		t.Errorf("the node is %s, after a restart %s, and another one is %s", first, again, other)
+	}
+}
