@@ -23,6 +23,7 @@ func TestDigestDependsOnlyOnNamesAndContents(t *testing.T) {
 	for _, files := range []fstest.MapFS{
 		{"prices.csv": {Data: data}, long: {Data: data}},
 		{"prices.csv": {Data: data, Mode: 0o700, ModTime: time.Now()}, long: {Data: data}, ".git/HEAD": {}, "süd/.DS_Store": {}},
+		{"prices.csv": {Data: data}, long: {Data: data}, ".env.local": {}, "Desktop.ini": {}, "thumbs.db": {}, "._prices.csv": {}, "~$prices.xlsx": {}},
 		{"prices.csv": {Data: []byte(long), Mode: fs.ModeSymlink}, long: {Data: data}},
 	} {
 		got, err := checktest.Must(dataimage.List(files)).Push(t.Context(), memory.New(), "1")

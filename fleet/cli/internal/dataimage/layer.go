@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"slices"
+	"regexp"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -56,11 +56,15 @@ func List(source fs.FS) (*Directory, error) {
 	return d, nil
 }
 
+// private matches the files that nobody means to publish: those of Git, settings with passwords, and the side files of
+// file managers and office programs.
+var private = regexp.MustCompile(`(?i)^(\.git|\.env(\..*)?|\.DS_Store|__MACOSX|\._.*|Thumbs\.db|desktop\.ini|~\$.*|\.~lock\..*#)$`)
+
 func (d *Directory) add(path string, e fs.DirEntry, err error) error {
 	switch {
 	case err != nil || path == ".":
 		return err
-	case slices.Contains([]string{".git", ".env", ".DS_Store", "Thumbs.db", "desktop.ini"}, e.Name()):
+	case private.MatchString(e.Name()):
 		d.Skipped = append(d.Skipped, path)
 		if e.IsDir() {
 			return fs.SkipDir
