@@ -40,6 +40,8 @@ type Remote struct {
 	CA []byte
 	// MaxBytes bounds one download, in place of Limits.PackBytes, unless it is zero. Limits.TotalBytes is the most.
 	MaxBytes int64
+	// MaxFileBytes bounds one file of the download, in place of Limits.ObjectBytes, unless it is zero.
+	MaxFileBytes int64
 }
 
 // ErrUnreachable means that the remote could not be asked: trying again later may help, and nothing was decided.
@@ -87,6 +89,7 @@ func (s *Server) fetch(ctx context.Context, name string, remote Remote, noHistor
 	if remote.MaxBytes > 0 {
 		limits.PackBytes = min(remote.MaxBytes, limits.TotalBytes)
 	}
+	limits.ObjectBytes = cmp.Or(remote.MaxFileBytes, limits.ObjectBytes)
 	session, want, err := dialBranch(ctx, remote, limits)
 	if err != nil {
 		return Push{}, nil, err

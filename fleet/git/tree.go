@@ -25,7 +25,7 @@ type treeFS struct {
 	root  *node
 	bytes int64 // longest file
 
-	mu      sync.Mutex // go-git's storage is not for several goroutines
+	mu      *sync.Mutex // go-git's storage is not for several goroutines
 	objects storer.EncodedObjectStorer
 }
 
@@ -41,7 +41,7 @@ func openTree(objects storer.EncodedObjectStorer, commit plumbing.Hash, limits L
 	if err != nil {
 		return nil, fmt.Errorf("read commit %s: %w", commit, err)
 	}
-	t := &treeFS{root: &node{name: ".", mode: fs.ModeDir | 0o555}, bytes: limits.ObjectBytes, objects: objects}
+	t := &treeFS{root: &node{name: ".", mode: fs.ModeDir | 0o555}, bytes: limits.ObjectBytes, mu: &sync.Mutex{}, objects: objects}
 	budget := maxTreeEntries
 	if err := t.load(t.root, c.TreeHash, limits.Depth, &budget); err != nil {
 		return nil, fmt.Errorf("read commit %s: %w", commit, err)
@@ -164,6 +164,15 @@ func (t *treeFS) entries(n *node) []fs.DirEntry {
 		all = append(all, info{t, c})
 	}
 	return all
+}
+
+// Sub implements fs.SubFS. The generic wrapper would read a file to answer Stat.
+func (t *treeFS) Sub(dir string) (fs.FS, error) {
+	n, err := t.find("sub", dir)
+	if err != nil {
+		return nil, err
+	}
+	return &treeFS{root: &node{name: ".", mode: n.mode, hash: n.hash, children: n.children}, bytes: t.bytes, mu: t.mu, objects: t.objects}, nil
 }
 
 // Stat implements fs.StatFS.

@@ -301,9 +301,9 @@ func TestThePlatformMovesAndRevokes(t *testing.T) {
 
 	f.b.commit("signs", f.app("signs", "b", "signs-1"))
 	awaitRollout(t, f.b.release()+"-signs", api.RolloutDone)
-	f.platform.commit("two ports", map[string]string{"fleet.yaml": f.fleetFile(", ports: [8443, 8444], hosts: [a.signs.test, old.test]")})
+	f.platform.commit("two ports", map[string]string{"fleet.yaml": f.fleetFile(", ports: [8443, 8444], hosts: [a.signs.test, old.test, '*.atoll.internal']")})
 	awaitRollout(t, f.platform.release(), api.RolloutDone)
-	f.platform.commit("one port", map[string]string{"fleet.yaml": f.fleetFile(`, ports: [8444], hosts: ["*.signs.test"]`)})
+	f.platform.commit("one port", map[string]string{"fleet.yaml": f.fleetFile(`, ports: [8444], hosts: ["*.signs.test", "*.atoll.internal"]`)})
 	if out := f.platform.git("push", "hub", "main"); !strings.Contains(out, "team moves-b loses old.test and port 8443") {
 		t.Errorf("the plan of a revocation:\n%s", out)
 	}

@@ -47,7 +47,9 @@ func (w *work) finishBuilds() {
 		if v.made != nil {
 			continue
 		}
+		v.takeHooks()
 		v.dropUninstallHooks()
+		w.readMarks(v)
 		w.protectText(v)
 		v.namespace = w.namespaceOf(v)
 		for _, o := range v.all() {

@@ -96,7 +96,7 @@ func (w *work) offerCustomAPIs(ctx context.Context) {
 		}
 	}
 	for _, v := range w.variants {
-		if v.app.Engine != repo.Helm || v.made != nil || v.greedy || ctx.Err() != nil {
+		if v.app.Engine != repo.Helm || (v.made != nil && len(v.chartVariables) == 0) || v.greedy || ctx.Err() != nil {
 			continue
 		}
 		var custom []string
@@ -109,8 +109,8 @@ func (w *work) offerCustomAPIs(ctx context.Context) {
 			custom = w.grantedAPIs(v.app.Team)
 		}
 		custom = withGroupVersions(custom)
-		if len(helmchart.Mentioned(custom, v.helm.words)) > 0 || (len(custom) > 0 && len(v.findings) > 0) {
-			v.helm.apis.custom = custom
+		v.helm.apis.custom = custom // renderForValues needs them too
+		if v.made == nil && (len(helmchart.Mentioned(custom, v.helm.words)) > 0 || (len(custom) > 0 && len(v.findings) > 0)) {
 			w.build(ctx, v)
 		}
 	}

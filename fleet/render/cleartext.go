@@ -23,7 +23,7 @@ var (
 	secretKey    = regexp.MustCompile(`(?i)(password|passwd|passphrase|(^|[._-])pass|secret|token|(api|secret|private|access|license|encryption)[._-]?key|tls\.key)$`)
 	referenceKey = regexp.MustCompile(`(?i)existing|(tls|pull|cert|certs|config)[._-]?secret$`)
 	// notSecret matches switches, references to a variable, and paths.
-	notSecret = regexp.MustCompile(`(?i)^(true|false|yes|no|on|off|0|1|none|null|enabled|disabled|\$+\{\w+\}|\$\(\w+\)|(/[\w.-]+){2,})$`)
+	notSecret = regexp.MustCompile(`(?i)^(true|false|yes|no|on|off|0|1|none|null|enabled|disabled|(\$+\{\w+\})+|\$\(\w+\)|(/[\w.-]+){2,})$`)
 	// objectName matches what looks like the name of a Secret: words with dashes.
 	objectName = regexp.MustCompile(`^[a-z]+[0-9]?([.-][a-z]+[0-9]?)+$`)
 )
@@ -35,7 +35,14 @@ type exposure struct {
 	env         bool
 }
 
+// exposures returns the places that hold a value in clear text.
 func exposures(o *object) []exposure {
+	return slices.DeleteFunc(secretPlaces(o), func(e exposure) bool {
+		return e.value == "" || notSecret.MatchString(e.value) || (secrets.IsEncrypted(o.data) && secrets.IsCipher(e.value))
+	})
+}
+
+func secretPlaces(o *object) []exposure {
 	var all []exposure
 	if o.kind() == "Secret" && o.data["apiVersion"] == "v1" {
 		for _, field := range []string{"data", "stringData"} {
@@ -53,16 +60,18 @@ func exposures(o *object) []exposure {
 		eachText(o.data, nil, func(at []string, value string) {
 			if n := len(at); n > 2 && at[n-1] == "value" && at[n-3] == "env" {
 				name := textAt(dryrun.At(o.data, at[:n-1]), "name")
-				namesSecret := strings.HasSuffix(strings.ToUpper(name), "SECRET") && objectName.MatchString(value)
-				if secretName.MatchString(name) && !namesSecret {
+				if isSecretEnv(name, value) {
 					all = append(all, exposure{at: slices.Clone(at), name: name, value: value, env: true})
 				}
 			}
 		})
 	}
-	return slices.DeleteFunc(all, func(e exposure) bool {
-		return e.value == "" || notSecret.MatchString(e.value) || (secrets.IsEncrypted(o.data) && secrets.IsCipher(e.value))
-	})
+	return all
+}
+
+func isSecretEnv(name, value string) bool {
+	reference := secretAtEnd.MatchString(name) && objectName.MatchString(value)
+	return secretName.MatchString(name) && !reference
 }
 
 // eachText visits the strings and numbers of a tree.
@@ -93,6 +102,7 @@ func (w *work) scanVariant(v *variant) {
 		if v.allowsClearText(o) {
 			continue
 		}
+		w.warnOfPlaceholders(o)
 		allow := fmt.Sprintf("; if it is no secret, add %s to %s", allowEntry("clearText", o.allowKey()), v.app.File)
 		for _, e := range exposures(o) {
 			switch {

@@ -9,6 +9,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/internal/textfile"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
@@ -34,6 +35,9 @@ type variant struct {
 	greedy        bool          // it needs more memory or time than it may have
 
 	upgrade *clusterVersion // nil without a ClusterVersion
+
+	chartVariables []string        // that the app's Helm values use
+	values         manifest.Values // those of them that the chart is given; nil if it sees ${name} for all
 }
 
 func (v *variant) applied() []repo.Overlay {
@@ -53,13 +57,25 @@ func (v *variant) name() string {
 		}
 	}
 	if name == "" {
-		return "base"
+		name = "base"
+	}
+	if v.values != nil {
+		name += " with " + v.valuesName()
 	}
 	return name
 }
 
 // key names the variant among those of its app.
-func (v *variant) key() string { return fmt.Sprint(v.overlays) }
+func (v *variant) key() string {
+	key := fmt.Sprint(v.overlays)
+	if len(v.chartVariables) > 0 {
+		key += valuesMark
+	}
+	if v.values != nil {
+		key += "=" + wire.DigestOf(fmt.Appendf(nil, "%#v", v.values)).Short()
+	}
+	return key
+}
 
 // reuse takes the bundle that the variant was before, if there is one.
 func (r *Renderer) reuse(v *variant) (findings repo.Findings, reused bool) {

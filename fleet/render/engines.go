@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"path"
 
 	"sigs.k8s.io/kustomize/api/krusty"
+	"sigs.k8s.io/kustomize/api/types"
 
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
 	"github.com/atollhq/atoll/fleet/internal/textfile"
@@ -34,7 +36,7 @@ func runEngine(data json.RawMessage, files fs.FS) (any, error) {
 	if w.Patch != nil {
 		return w.Patch.apply(), nil
 	}
-	return runKustomize(files, w.Kustomize)
+	return runKustomize(files, w.Kustomize, types.LoadRestrictionsRootOnly)
 }
 
 // chartAnswer carries the error as data, because package apart would reduce it to text.
@@ -68,18 +70,20 @@ func (r *Renderer) chart(ctx context.Context, w *helmchart.Request) (*helmchart.
 
 func (r *Renderer) kustomize(ctx context.Context, files fs.FS, folder string) (objects []apart.Tree, err error) {
 	if r.Apart == nil {
-		return runKustomize(files, folder)
+		return runKustomize(files, folder, cmp.Or(r.restrictions, types.LoadRestrictionsRootOnly))
 	}
 	err = r.Apart.Call(ctx, engineWork{Kustomize: folder}, &objects, files)
 	return objects, err
 }
 
 // runKustomize builds a folder and returns its objects, with their origins as annotations.
-func runKustomize(files fs.FS, folder string) ([]apart.Tree, error) {
+func runKustomize(files fs.FS, folder string, restrictions types.LoadRestrictions) ([]apart.Tree, error) {
 	const build = "/.atoll-build"
 	top := fmt.Sprintf("resources: [%q]\nbuildMetadata: [originAnnotations]\n", path.Join("..", folder))
 	tree := &kustomizeFS{files: files, extra: map[string][]byte{build + "/kustomization.yaml": []byte(top)}}
-	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(tree, build)
+	options := krusty.MakeDefaultOptions()
+	options.LoadRestrictions = restrictions
+	built, err := krusty.MakeKustomizer(options).Run(tree, build)
 	if err != nil {
 		return nil, err
 	}

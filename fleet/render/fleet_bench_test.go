@@ -26,6 +26,36 @@ metadata: {name: %[1]s}
 data: {shop: "${shopName}"}
 `
 
+// BenchmarkPlanWithShopNames plans 30 apps of ten objects, of which five use the shop's name and one has it in a label.
+func BenchmarkPlanWithShopNames(b *testing.B) {
+	for _, sites := range []int{1000, 10_000} {
+		var declared, objects strings.Builder
+		for i := range sites {
+			fmt.Fprintf(&declared, "---\nsite: s%05d\nvariables: {shopName: Shop-%d}\n", i, i)
+		}
+		for i := range 5 {
+			text := fmt.Sprintf(benchmarkApp, fmt.Sprint("APP-", i), 1)
+			if i == 0 {
+				text = strings.Replace(text, "{name: APP-0}\ndata", "{name: APP-0, labels: {shop: '${shopName}'}}\ndata", 1)
+			}
+			objects.WriteString(text + "---\n")
+		}
+		files := repoOf("sites/all.yaml", declared.String())
+		for i := range 30 {
+			name := fmt.Sprintf("app%02d", i)
+			files[name+"/app.yaml"] = &fstest.MapFile{Data: []byte("variables: {shopName: {type: string, required: true}}")}
+			files[name+"/objects.yaml"] = &fstest.MapFile{Data: []byte(strings.ReplaceAll(objects.String(), "APP", name))}
+		}
+		b.Run(fmt.Sprint(sites, " sites"), func(b *testing.B) {
+			for b.Loop() {
+				if _, _, findings := (&render.Renderer{}).Check(b.Context(), files, nil, render.Index{}); len(findings) > 0 {
+					b.Fatal(findings)
+				}
+			}
+		})
+	}
+}
+
 // BenchmarkPushWithVariables checks a change of one image for 10,000 sites with 30 apps and values of their own.
 func BenchmarkPushWithVariables(b *testing.B) {
 	const sites, apps = 10_000, 30

@@ -42,15 +42,7 @@ func (r *Renderer) renderChart(ctx context.Context, fleet *repo.Fleet, v *varian
 	if len(findings) > 0 {
 		return findings
 	}
-	request := helmchart.Request{
-		Chart: wire.Chart{
-			Release: v.app.Release, Namespace: v.app.Namespace, Kubernetes: v.helm.apis.kubernetes, Files: c.files,
-			APIVersions: slices.Concat(v.helm.apis.builtin, withGroupVersions(v.app.APIVersions)),
-		},
-		CustomAPIs: v.helm.apis.custom,
-		// A commit that an earlier hub accepted stays released.
-		SkipKubeVersion: r.Accepted, SkipSchema: r.Accepted || slices.Contains(v.app.Allow.Schema, helmchart.SchemaFile),
-	}
+	layers, request := withVariables(layers, v.values), r.chartRequest(v, c)
 	preview, findings := r.previewChart(ctx, v, request, layers)
 	if len(findings) > 0 && len(unreadable) > 0 {
 		return unreadable // Helm's parser decides what is a syntax error, but names no cause
@@ -70,6 +62,40 @@ func (r *Renderer) renderChart(ctx context.Context, fleet *repo.Fleet, v *varian
 	v.helm.atSite = v.helm.siteOnly || preview.Varies
 	r.checkPointers(ctx, v, c, request, preview.Output)
 	return takeDocuments(v, preview.Output)
+}
+
+func (r *Renderer) chartRequest(v *variant, c chartSource) helmchart.Request {
+	return helmchart.Request{
+		Chart: wire.Chart{
+			Release: v.app.Release, Namespace: v.app.Namespace, Kubernetes: v.helm.apis.kubernetes, Files: c.files,
+			APIVersions: slices.Concat(v.helm.apis.builtin, withGroupVersions(v.app.APIVersions)),
+		},
+		CustomAPIs: v.helm.apis.custom,
+		// A commit that an earlier hub accepted stays released.
+		SkipKubeVersion: r.Accepted, SkipSchema: r.Accepted || slices.Contains(v.app.Allow.Schema, helmchart.SchemaFile),
+	}
+}
+
+// readChartRequest takes the steps of a build up to the rendering. The request has the values as they are written.
+func (r *Renderer) readChartRequest(ctx context.Context, fleet *repo.Fleet, v *variant) (request helmchart.Request, layers []valuesLayer, findings repo.Findings) {
+	findings = r.locate(ctx, fleet, v)
+	if len(findings) == 0 {
+		findings = assembleChart(ctx, v, r.pinned(filesOf(fleet, v.app)))
+	}
+	if len(findings) > 0 {
+		return request, nil, findings
+	}
+	c, err := readChart(v)
+	if err != nil {
+		return request, nil, repo.Findings{engineFinding(v.app, err)}
+	}
+	if unreadable, overLimit := checkChartYAML(v, c.files); overLimit && !r.Accepted {
+		return request, nil, unreadable
+	}
+	request = r.chartRequest(v, c)
+	layers, findings = readValues(fleet, v)
+	request.Chart.Values = asWritten(layers)
+	return request, layers, findings
 }
 
 // chartYAML matches the files that Helm parses when it loads a chart and its unpacked subcharts.

@@ -26,7 +26,8 @@ func (v *variant) all() []*object {
 // named returns the object to check for a hook with generateName: a site gives it a name for each run.
 func (o *object) named() *object {
 	prefix := textAt(o.data, "metadata", "generateName")
-	if prefix == "" || o.id().Name != "" || o.rendered == "" || o.annotation(wire.HookAnnotation) == "" {
+	isHook := o.hook || (o.rendered != "" && o.annotation(wire.HookAnnotation) != "")
+	if prefix == "" || o.id().Name != "" || !isHook {
 		return o
 	}
 	named := *o
@@ -53,7 +54,7 @@ func (v *variant) dropUninstallHooks() {
 			return false
 		}
 		v.warnings = append(v.warnings, o.finding(nil, fmt.Sprintf("is left out: it is a %s hook of Helm, and only engine: helm runs hooks at their event",
-			o.annotation(wire.HookAnnotation)), ""))
+			o.annotation(wire.HookAnnotation)), "to run it there, add `runHooks: true` to "+v.app.File))
 		return true
 	})
 }

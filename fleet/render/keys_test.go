@@ -45,6 +45,8 @@ var keyCases = []struct{ app, want, only string }{
 	{app: "images: [registry.example/db:1]\nrepin: 2", want: "registry.example/db:1"},
 	{app: "allow: {schema: [ConfigMap/till]}\n" + patchOf("/odd", "1"), want: `"odd":1`},
 	{app: "dependsOn: [db]", want: `"dependsOn":["db"]`},
+	{app: "runHooks: true\n" + patchOf("/metadata/annotations", "{argocd.argoproj.io/hook: PreDelete}"), want: `"events":["pre-delete"]`},
+	{app: "todo: []", want: twoLanes},
 	{app: "restartOnConfigChange: false", want: `"keepPods":true`},
 	{app: "health: [{name: up, cel: {apiVersion: v1, kind: ConfigMap, name: till, healthy: 'true'}}]", want: `"name":"up"`},
 	{app: "guards: {keepOnRemoval: true}", want: `"keepOnRemoval":true`},

@@ -136,7 +136,7 @@ func isFluxSource(o *object) bool {
 
 func (l *leftovers) refusal(o *object, variants []*variant) repo.Finding {
 	f := o.finding([]string{"kind"}, fmt.Sprintf("%s %s needs %s, which sites do not run", o.kind(), o.id().Name, toolOf(o)),
-		"delete the object; "+migrationGuide+" lists the equivalents")
+		"delete the object; docs/fleet/equivalents.md lists the equivalents")
 	switch {
 	case isFluxSource(o):
 		f.Try = "delete the object after you have converted the HelmReleases and Kustomizations that use it"

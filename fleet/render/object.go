@@ -32,6 +32,7 @@ type object struct {
 	unchecked bool   // app.yaml says that its kind is defined elsewhere, or allows what the checks find
 	previewed bool   // it may hold placeholders for values that only a site has
 	fetched   bool   // its file may be a third party's
+	hook      bool   // runHooks has made a hook of it
 	prefix    string // the generateName from which named has made its name
 
 	opened  bool // what sops has encrypted in it could be read

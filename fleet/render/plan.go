@@ -78,7 +78,7 @@ func makePlan(ctx context.Context, w *work, r *Result, previous Index) Plan {
 	c.older = map[[2]wire.Digest]int{}
 	c.replaced, p.Warnings = checkUpdates(w, c)
 	w.checkStep(c)
-	p.Warnings = slices.Concat(p.Warnings, c.referenceWarnings(), w.warnings)
+	p.Warnings = slices.Concat(w.valueChecks.limitWarnings(), p.Warnings, c.referenceWarnings(), w.warnings)
 	images := newImageCosts(ctx, w, c)
 	for _, s := range w.sites {
 		total, changed := c.site(s.name, s.level != nil && *s.level < wire.CapabilityVerdict)

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 
+	"sigs.k8s.io/kustomize/api/types"
+
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/render/apart"
@@ -119,6 +121,8 @@ type Renderer struct {
 	// released stays the same under a hub whose libraries write a byte differently, and when an archive is not there any more. With an error the app is
 	// missing for now.
 	Made func(app, key string) ([]byte, error)
+	// MadeKeys lists the keys for which Made has a bundle of an app. It may be nil.
+	MadeKeys func(app string) []string
 	// Remote supplies the charts and kustomize bases that fleet.lock pins. Nil: none can be fetched.
 	Remote Remote
 	// Images pins image references to digests. Nil: they stay as written.
@@ -134,7 +138,8 @@ type Renderer struct {
 	// exceeded a limit. It may be nil.
 	Commit func(team string) string
 
-	progress *progress
+	progress     *progress
+	restrictions types.LoadRestrictions // of kustomize; zero is its default
 }
 
 // Render is Renderer.Render without archives.
@@ -153,6 +158,7 @@ func (r *Renderer) Render(ctx context.Context, fleet *repo.Fleet, sites []Site, 
 
 func (w *work) render(ctx context.Context, sites []Site, previous Index) (*Result, repo.Findings) {
 	r, fleet := w.renderer, w.fleet
+	w.before.previous = previous
 	version := fleet.Kubernetes
 	if !r.Accepted {
 		version = oldest(fleet, sites)
@@ -179,6 +185,7 @@ func (w *work) render(ctx context.Context, sites []Site, previous Index) (*Resul
 		w.planApp(ctx, app)
 	}
 	w.offerCustomAPIs(ctx)
+	w.renderForValues(ctx)
 	w.explainLeftovers(ctx)
 	w.finishBuilds()
 	w.addCustomKinds()
@@ -198,6 +205,7 @@ func (w *work) render(ctx context.Context, sites []Site, previous Index) (*Resul
 	w.checkSites(ctx)
 	if !r.Accepted {
 		w.scanSecrets()
+		w.scanVariables()
 	}
 	w.check(check.Repository)
 	if len(w.findings) > 0 {
@@ -211,7 +219,7 @@ func (w *work) render(ctx context.Context, sites []Site, previous Index) (*Resul
 		return result, nil
 	}
 	if previous.unplanned {
-		result.Plan.Warnings = w.warnings
+		result.Plan.Warnings = append(w.valueChecks.limitWarnings(), w.warnings...)
 		return result, nil
 	}
 	if result.Plan = makePlan(ctx, w, result, previous); len(w.findings) > 0 { // updates that no site can carry out
@@ -296,6 +304,7 @@ func (w *work) allSites(given []Site) []*place {
 func (w *work) planApp(ctx context.Context, app *repo.App) {
 	byKey := map[string]*variant{}
 	used := map[int]bool{}
+	chartVariables := w.chartVariables(app)
 	variantOf := func(overlays []int) *variant {
 		key := "[]" // this runs for every site and app, and most have no overlay
 		if len(overlays) > 0 {
@@ -303,7 +312,7 @@ func (w *work) planApp(ctx context.Context, app *repo.App) {
 		}
 		v := byKey[key]
 		if v == nil {
-			v = &variant{app: app, overlays: overlays}
+			v = &variant{app: app, overlays: overlays, chartVariables: chartVariables}
 			byKey[key] = v
 			for _, i := range overlays {
 				used[i] = true
@@ -331,8 +340,8 @@ func (w *work) planApp(ctx context.Context, app *repo.App) {
 			continue // it defines no kind that others need, and a team's slow chart must not delay their releases
 		}
 		var reused bool
+		v.helm.apis = w.apis
 		if v.findings, reused = w.renderer.reuse(v); !reused {
-			v.helm.apis = w.apis
 			w.build(ctx, v)
 		}
 		w.variants = append(w.variants, v)
@@ -372,6 +381,7 @@ func (w *work) checkObjects(v *variant) {
 			w.setNamespace(v, o)
 			w.settleBooleans(v, o)
 			w.settleEnv(v, o)
+			w.settleText(v, o)
 		}
 	}
 	for _, o := range v.objects {
@@ -405,6 +415,7 @@ func (w *work) declared(app *repo.App) map[string]repo.Variable {
 	all := maps.Clone(app.Variables)
 	all[repo.VariableSite] = repo.Variable{Variable: wire.Variable{Type: wire.TypeString, Required: true}}
 	all[repo.VariableTimeZone] = repo.Variable{Variable: wire.Variable{Type: wire.TypeString, Default: "UTC"}}
+	all[emptyText] = repo.Variable{Variable: wire.Variable{Type: wire.TypeString, Default: ""}}
 	return all
 }
 
@@ -482,7 +493,8 @@ func fillHint(name string, values map[string]any) string {
 	if len(name) > 40 || !wire.ValidVariable(name) {
 		literal = "$${"
 	}
-	return fmt.Sprintf("declare it under variables in app.yaml (there are %s), or write %s for the text itself", strings.Join(slices.Sorted(maps.Keys(values)), ", "), literal)
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(values)), func(name string) bool { return name == emptyText })
+	return fmt.Sprintf("declare it under variables in app.yaml (there are %s), or write %s for the text itself", strings.Join(names, ", "), literal)
 }
 
 func unjoin(err error) []error {

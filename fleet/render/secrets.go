@@ -35,6 +35,13 @@ func secretPatterns() []secretPattern {
 	}
 }
 
+func (p secretPattern) find(data []byte) [][]int {
+	if !slices.ContainsFunc(strings.Fields(p.prefixes), func(prefix string) bool { return bytes.Contains(data, []byte(prefix)) }) {
+		return nil
+	}
+	return p.pattern.FindAllIndex(data, maxSecretsInFile)
+}
+
 const encryptHint = "encrypt it to the hub (`atoll fleet secret encrypt FILE`, or sops with age), or keep it out of the repository; it is in the history now, so replace the secret too"
 
 // scanSecrets looks for secrets in clear text: in all files, and in the objects that they make.
@@ -55,10 +62,7 @@ func (w *work) scanSecrets() {
 			return nil
 		}
 		for _, p := range patterns {
-			if !slices.ContainsFunc(strings.Fields(p.prefixes), func(prefix string) bool { return bytes.Contains(data, []byte(prefix)) }) {
-				continue
-			}
-			for _, at := range p.pattern.FindAllIndex(data, maxSecretsInFile) {
+			for _, at := range p.find(data) {
 				w.secretInFile(name, data, at, p.what)
 			}
 		}

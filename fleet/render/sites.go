@@ -12,17 +12,12 @@ import (
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
-// valueSetsChecked is for how many distinct sets of values the objects of a variant are checked once more with the values in place. Types
-// are checked for all sites anyway.
-const valueSetsChecked = 200
-
 // checkSites checks what every site says against what its apps ask for, and that its apps fit together.
 //
 // What is wrong at a site that the repository declares is for the author of the commit. Other sites came by themselves, perhaps since the commit was
 // accepted: one of them must not keep the fleet from a release, nor the others from what they are to run. It alone is told why an app is not for it.
 func (w *work) checkSites(ctx context.Context) {
 	w.fitAdopted()
-	used := map[*variant]map[string]bool{}
 	needsOf := w.needsOfVariants()
 	scratch := map[string]repo.Given{}
 	combinations := map[string][]clash{}
@@ -38,11 +33,7 @@ func (w *work) checkSites(ctx context.Context) {
 					n.site, n.resolved = s, a.valueSet
 				}
 			}
-			if used[a.v] == nil {
-				used[a.v] = map[string]bool{}
-			}
-			if !w.renderer.Accepted && len(used[a.v]) < valueSetsChecked && !used[a.v][a.key] {
-				used[a.v][a.key] = true
+			if !w.renderer.Accepted {
 				w.checkWithValues(s, a)
 			}
 		}
@@ -63,6 +54,7 @@ func (w *work) checkSites(ctx context.Context) {
 		}
 		w.blame(s, clashes)
 	}
+	w.warnOfFurtherSites()
 	w.refuseHugeValues()
 	w.pinImages(ctx)
 	for _, s := range w.sites {
@@ -92,6 +84,9 @@ func combination(s *place) string {
 		b.WriteString(a.v.app.Name)
 		for _, i := range a.v.overlays {
 			b.WriteString("+" + strconv.Itoa(i))
+		}
+		if a.v.values != nil {
+			b.WriteString(a.v.key())
 		}
 		b.WriteByte(' ')
 	}
@@ -133,8 +128,12 @@ func (w *work) resolve(s *place, a *onSite, given map[string]repo.Given, builtin
 			continue
 		}
 		if w.authors(s) {
+			try := fmt.Sprintf("add `%s:` under variables of the site or of one of its groups", name)
+			if namesSecret(name) {
+				try = useEncryptedFile
+			}
 			w.add(repo.Finding{File: s.file, Line: s.line, Key: "variables", Text: fmt.Sprintf("site %s has no value for %s, which app %s requires", s.name, name, app.Name),
-				Try: fmt.Sprintf("add `%s:` under variables of the site or of one of its groups", name)})
+				Try: try})
 		}
 		a.refuse("the site has no value for "+name, byPlatform(app.Team,
 			fmt.Sprintf("add `%s:` under variables of the site (%s), or of one of its groups in fleet.yaml", name, s.whereToEdit())))
@@ -187,50 +186,6 @@ func (w *work) warnOfUnfit() {
 	}
 }
 
-// checkWithValues checks the objects once more with the values of a site in place.
-func (w *work) checkWithValues(s *place, a *onSite) {
-	before := len(w.findings)
-	w.checkOnce(s, a)
-	// What is wrong whatever the values are was found before.
-	known := map[string]bool{}
-	for _, f := range w.findings[:before] {
-		known[f.File+f.Key] = true
-	}
-	kept := w.findings[:before]
-	for _, f := range w.findings[before:] {
-		if !known[f.File+f.Key] {
-			kept = append(kept, f)
-		}
-	}
-	w.findings = kept
-	if !w.authors(s) { // whose API says it too, where people look
-		for _, f := range kept[before:] {
-			w.warn(fmt.Sprintf("%s: %s: %s", f.File, f.Key, f.Text))
-		}
-		w.findings = kept[:before]
-	}
-}
-
-// checkFilledAll is cached: sumVariant must cover whatever the checks of built-in kinds read.
-func (w *work) checkFilledAll(s *place, a *onSite) {
-	values := map[string]any{}
-	for name, d := range w.declared(a.v.app) {
-		value, ok := a.values[name]
-		if !ok {
-			values[name] = sampleValue(d)
-			continue
-		}
-		typed, err := wire.Typed(d.Type, value)
-		if err != nil {
-			return // said by resolve
-		}
-		values[name] = typed
-	}
-	for _, o := range a.v.all() {
-		w.checkFilled(o, values, nil, s)
-	}
-}
-
 // clash is why apps of a site do not fit together.
 type clash struct {
 	apps    []string // that are to stay as they are
@@ -269,6 +224,10 @@ func (w *work) clashesOf(s *place) (all []clash) {
 		}
 		for _, o := range a.v.objects {
 			i := o.id()
+			if strings.Contains(i.Name, "${") && !wire.Untouched(o.data) { // two apps may give one variable different values
+				name, _ := wire.Fill(i.Name, w.valuesAt(a))
+				i.Name = fmt.Sprint(name)
+			}
 			if i.Kind == "Namespace" {
 				namespaces[i.Name] = true
 			}

@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"maps"
 	"reflect"
-	"slices"
-	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/render/internal/holes"
 	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
@@ -17,10 +16,39 @@ import (
 // step is the way from one bundle of an app to another.
 type step struct {
 	server        *dryrun.Server
+	checks        *valueChecks
 	app           *repo.App
 	before, after *contents
-	// known are the outcomes of objects without variables, which are the same at every site.
-	known map[id]objectStep
+	// fixed are the objects without variables that cannot be changed in place, which are the same at every site.
+	fixed   map[id]objectStep
+	varying []*varyingStep
+}
+
+// varyingStep is an object with variables in either bundle.
+type varyingStep struct {
+	before, after *object
+	from, to      holes.Set
+	at            []holes.Hole          // of both
+	byClass       map[string]objectStep // by the classes of both sets, and by which holes change
+}
+
+func (w *work) newStep(app *repo.App, before, after *contents) *step {
+	s := &step{server: w.server.Server, checks: &w.valueChecks, app: app, before: before, after: after, fixed: map[id]objectStep{}}
+	for i, now := range after.objects {
+		old := before.objects[i]
+		if old == nil {
+			continue
+		}
+		v := &varyingStep{before: old, after: now, at: append(holes.Find(old.data), holes.Find(now.data)...), byClass: map[string]objectStep{}}
+		if len(v.at) > 0 {
+			v.from.Add(old.data, w.kinds)
+			v.to.Add(now.data, w.kinds)
+			s.varying = append(s.varying, v)
+		} else if result := s.compare(old, now, nil, nil); len(result.problems) > 0 {
+			s.fixed[i] = result
+		}
+	}
+	return s
 }
 
 // objectStep is what a step means for an object that both bundles have.
@@ -43,24 +71,23 @@ func (s objectStep) guardedKinds(app *repo.App, i id) (kinds []string) {
 	return kinds
 }
 
-// outcome returns the objects that cannot be changed in place, given the values of variables before and after.
-func (s *step) outcome(old, now map[string]any) map[id]objectStep {
-	old, now = manifest.ValuesIn(s.before.bundle, old), manifest.ValuesIn(s.after.bundle, now)
-	out := map[id]objectStep{}
-	for i, after := range s.after.objects {
-		before := s.before.objects[i]
-		if before == nil {
-			continue
-		}
-		result, known := s.known[i]
-		if !known {
-			result = s.compare(before, after, old, now)
-			if !usesVariables(before.data, old) && !usesVariables(after.data, now) {
-				s.known[i] = result
-			}
+// outcome returns the objects that a group of sites cannot change in place. The caller must not change the map.
+func (s *step) outcome(g *valueGroup) map[id]objectStep {
+	out := s.fixed
+	if len(s.varying) == 0 {
+		return out
+	}
+	old, now := manifest.ValuesIn(s.before.bundle, g.old), manifest.ValuesIn(s.after.bundle, g.now)
+	for _, v := range s.varying {
+		class := v.from.Class(old, s.checks.names) + v.to.Class(now, s.checks.names) + holes.Changed(v.at, v.before.data, v.after.data, old, now)
+		result, known := v.byClass[class]
+		if !known && s.checks.spend(s.app.Name, g.first) {
+			result = s.compare(v.before, v.after, old, now)
+			v.byClass[class] = result
 		}
 		if len(result.problems) > 0 {
-			out[i] = result
+			out = maps.Clone(out)
+			out[v.after.id()] = result
 		}
 	}
 	return out
@@ -93,28 +120,6 @@ func (s *step) compare(before, after *object, old, now map[string]any) objectSte
 		takesClaims: before.is("apps", "StatefulSet") &&
 			textAt(from, "spec", "persistentVolumeClaimRetentionPolicy", "whenDeleted") == "Delete",
 	}
-}
-
-// usesVariables reports whether one of the values goes into an object. A chart's dashboards and scripts are large and
-// full of ${names} of their own, which are the same at every site.
-func usesVariables(node any, values map[string]any) bool {
-	switch x := node.(type) {
-	case map[string]any:
-		for _, child := range x {
-			if usesVariables(child, values) {
-				return true
-			}
-		}
-	case []any:
-		return slices.ContainsFunc(x, func(child any) bool { return usesVariables(child, values) })
-	case string:
-		for name := range values {
-			if strings.Contains(x, "${"+name+"}") {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 func withoutSecretData(secret map[string]any) map[string]any {

@@ -70,6 +70,17 @@ func (r *Renderer) RenderChange(ctx context.Context, fleet *repo.Fleet, c Change
 		}
 		return nil, nil
 	}
+	rest.MadeKeys = func(app string) (keys []string) {
+		if !owned(app) && c.Rest.MadeKeys != nil {
+			return c.Rest.MadeKeys(app)
+		}
+		for _, v := range own.Variants {
+			if v.App == app {
+				keys = append(keys, v.Key)
+			}
+		}
+		return keys
+	}
 	allWork := newWork(&rest, fleet)
 	all, findings := allWork.render(ctx, sites, Index{unplanned: true})
 	if len(findings) > 0 {

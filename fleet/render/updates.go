@@ -65,11 +65,11 @@ func checkUpdates(w *work, c *comparison) (replaced map[string][]Removal, warnin
 		}
 		pair := [2]wire.Digest{t.from, t.to}
 		if steps[pair] == nil {
-			steps[pair] = &step{w.server.Server, t.v.app, c.contents(t.from), c.contents(t.to), map[id]objectStep{}}
+			steps[pair] = w.newStep(t.v.app, c.contents(t.from), c.contents(t.to))
 		}
 		if s := steps[pair]; s.before.bundle != nil && s.after.bundle != nil {
 			for _, g := range t.ordered {
-				o := groupOutcome{t, g, s.outcome(g.old, g.now)}
+				o := groupOutcome{t, g, s.outcome(g)}
 				tally.addBlocked(c, o)
 				outcomes = append(outcomes, o)
 			}
@@ -121,17 +121,13 @@ func transitions(w *work, c *comparison) []*transitionSites {
 	return all
 }
 
-// add counts a site. Beyond valueSetsChecked distinct sets of values, the first set stands for the rest.
+// add counts a site.
 func (t *transitionSites) add(site, key string, old, now map[string]any) {
 	if t.valuesChange {
 		key += fmt.Sprint(old)
 	}
 	g := t.byKey[key]
-	switch {
-	case g != nil:
-	case len(t.ordered) == valueSetsChecked:
-		g = t.ordered[0]
-	default:
+	if g == nil {
 		g = &valueGroup{old: old, now: now, first: site}
 		t.byKey[key], t.ordered = g, append(t.ordered, g)
 	}

@@ -97,6 +97,11 @@ func (r *Renderer) previewChart(ctx context.Context, v *variant, request helmcha
 			return nil, findings
 		}
 	}
+	return r.previewWithPlaceholders(ctx, v, request, layers)
+}
+
+func (r *Renderer) previewWithPlaceholders(ctx context.Context, v *variant, request helmchart.Request, layers []valuesLayer) (*helmchart.Preview, repo.Findings) {
+	encrypted := slices.ContainsFunc(layers, valuesLayer.encrypted)
 	request.SkipSchema = request.SkipSchema || encrypted
 	var omitted []string
 	request.Chart.Values, omitted = withPlaceholders(layers, false)

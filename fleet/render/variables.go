@@ -114,7 +114,7 @@ func (w *work) builtins(v *variant) map[string]bool {
 			continue
 		}
 		for _, r := range substitute.References(o.data) {
-			if !r.Escaped && slices.Contains(substitute.Builtin(), r.Name) {
+			if !r.Escaped && (slices.Contains(substitute.Builtin(), r.Name) || r.Name == emptyText) {
 				used[r.Name] = true
 			}
 		}

@@ -3,8 +3,10 @@ package render
 import (
 	"slices"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/render/internal/check"
+	"github.com/atollhq/atoll/fleet/render/internal/holes"
 	"github.com/atollhq/atoll/fleet/render/internal/manifest"
 	"github.com/atollhq/atoll/fleet/render/schema"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -38,11 +40,17 @@ type work struct {
 	checked   *check.Commit
 	checkedAt check.Stage
 
-	variantSums map[*variant]checksum
+	before      *comparison              // decodes the bundles of the previous release
+	released    map[string][]wire.Digest // see releasedBundles
+	valueChecks valueChecks
 }
 
 func newWork(r *Renderer, fleet *repo.Fleet) *work {
-	return &work{renderer: r, fleet: fleet, offline: map[string]bool{}, variantSums: map[*variant]checksum{}}
+	return &work{
+		renderer: r, fleet: fleet, offline: map[string]bool{}, released: map[string][]wire.Digest{},
+		before:      &comparison{r: &Result{}, decoded: map[wire.Digest]*contents{}},
+		valueChecks: valueChecks{byVariant: map[*variant]*variantCheck{}, names: holes.Names{}, unchecked: map[string]string{}},
+	}
 }
 
 // add notes what is wrong with the commit, as long as it can be refused.

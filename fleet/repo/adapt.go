@@ -24,6 +24,8 @@ type Adaptation struct {
 	// KeepPods is restartOnConfigChange: false.
 	KeepPods bool
 	Allow    Allowances
+	// RunHooks makes hooks of the objects that are annotated as hooks of Argo CD or Helm, in any engine.
+	RunHooks bool
 }
 
 // Patch is one patch with the place where it was written.
@@ -55,6 +57,9 @@ func (l *loader) readAdaptation(a *App, fields map[string]value) {
 	}
 	if f, ok := fields["restartOnConfigChange"]; ok && !f.null() {
 		a.KeepPods = !f.boolean()
+	}
+	if f, ok := fields["runHooks"]; ok && !f.null() {
+		a.RunHooks = f.boolean()
 	}
 	allow := fields["allow"].fields("clearText", "schema")
 	a.Allow = Allowances{ClearText: readPatterns(allow["clearText"]), Schema: readPatterns(allow["schema"])}

@@ -158,7 +158,8 @@ func (l *loader) readApp(file string) {
 	a := &App{Dir: path.Dir(file), File: file, Namespace: l.defaults.namespace, Guards: l.defaults.guards, Strategy: l.fleet.Strategy, Variables: map[string]Variable{}}
 	a.Name = path.Base(a.Dir)
 	fields := v.fields("name", "description", "namespace", "engine", "path", "archive", "chart", "release", "values", "valuesFiles", "targets", "overlays", "variables", "dependsOn", "health", "guards", "strategy",
-		"patches", "apiVersions", "namespaceLabels", "substitute", "restartOnConfigChange", "allow", "images", "repin", "require")
+		"patches", "apiVersions", "namespaceLabels", "substitute", "restartOnConfigChange", "allow", "images", "repin", "require", "runHooks", "todo")
+	l.readTodo(fields["todo"])
 	if l.team != nil {
 		l.readTeamKeys(a, v, fields)
 	}

@@ -312,7 +312,8 @@ func (l *loader) readFleet() {
 			"move the bundle into a directory of its own, run `atoll fleet init .`, and plan again to see the bundle's app.yaml")
 		return
 	}
-	fields := v.fields("fleet", "kubernetes", "namespace", "groups", "guards", "strategy", "windows", "freezes", "teams")
+	fields := v.fields("fleet", "kubernetes", "namespace", "groups", "guards", "strategy", "windows", "freezes", "teams", "todo")
+	l.readTodo(fields["todo"])
 	if f, ok := fields["fleet"]; !ok || f.integer(1, 1) != 1 {
 		v.finding("does not say which convention it follows", "begin with the line `fleet: 1`")
 	}

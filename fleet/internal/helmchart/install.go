@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime"
@@ -111,4 +112,30 @@ func once(lookup Lookup) Lookup {
 		}
 		return runtime.DeepCopyJSON(known[key]), nil // templates may change what they get
 	}
+}
+
+// Replaced returns the fields of Secrets that a chart generates again in an upgrade, although lookup finds the running
+// objects. The fields are named as in Generated.
+func Replaced(ctx context.Context, spec *wire.Chart, running []json.RawMessage) (fields []string) {
+	lookup := func(_, kind, _, name string) (wire.Manifest, error) {
+		for _, text := range running {
+			var object wire.Manifest
+			if json.Unmarshal(text, &object) != nil {
+				continue
+			}
+			if metadata, _ := object["metadata"].(wire.Manifest); object["kind"] == kind && metadata["name"] == name {
+				return object, nil
+			}
+		}
+		return wire.Manifest{}, nil
+	}
+	calls, _, _ := probe(ctx, spec, pass{upgrade: true, revision: 2, lookup: lookup}) // a chart that fails replaces nothing
+	for _, call := range calls {
+		for _, field := range call.Fields {
+			if strings.HasPrefix(field, "Secret/") {
+				fields = append(fields, field)
+			}
+		}
+	}
+	return fields
 }

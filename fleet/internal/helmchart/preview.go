@@ -100,6 +100,15 @@ func (r *Request) Render() (*Preview, error) {
 	return p, nil
 }
 
+// Source returns the text of the templates and values of the chart and its dependencies, and of the request's values.
+func (r *Request) Source() (string, error) {
+	c, err := load(r.Chart.Files)
+	if err != nil {
+		return "", err
+	}
+	return source(c, r.Chart.Values), nil
+}
+
 // enabledCRDs reads the crds/ directories of a chart and its enabled dependencies. Helm installs them before it renders, so
 // the templates see their kinds. It changes c.
 func enabledCRDs(c *chart.Chart, layers []json.RawMessage) (Output, error) {

@@ -45,6 +45,7 @@ type Schema struct {
 	IntOrText  bool               `json:"x-kubernetes-int-or-string,omitempty"`
 	Open       bool               `json:"x-kubernetes-preserve-unknown-fields,omitempty"`
 	Embedded   bool               `json:"x-kubernetes-embedded-resource,omitempty"`
+	Rules      []json.RawMessage  `json:"x-kubernetes-validations,omitempty"` // of a custom kind, in CEL
 }
 
 // SchemaOrBool is how JSON Schema writes additionalProperties.

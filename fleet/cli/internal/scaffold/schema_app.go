@@ -42,8 +42,17 @@ func appSchema() schema {
 			"clearText": list("What may hold unencrypted secrets.", text("")),
 			"schema":    list("What is exempt from schema validation.", text("")),
 		}),
+		"runHooks":              boolean("Run objects that are annotated as hooks of Argo CD or Helm at their events, in any engine."),
+		"todo":                  todo(),
 		"restartOnConfigChange": boolean("Restart pods when their ConfigMaps or Secrets change. The default is true."),
 	})))
+}
+
+func todo() schema {
+	return list("What `atoll fleet import` has left to do. Each entry refuses a push.", object("One task.", properties{
+		"what": text("The old file and line, and what is missing."),
+		"try":  text("How to finish."),
+	}, "what"))
 }
 
 func chartKeys() properties {

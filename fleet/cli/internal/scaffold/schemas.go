@@ -20,6 +20,7 @@ func fleetSchema() schema {
 			"sites":     selector(),
 			"variables": variableValues(),
 		}, "sites")),
+		"todo":     todo(),
 		"guards":   guards(),
 		"strategy": strategy(),
 		"windows":  mapOf("When sites may activate a release, in each site's own time zone.", windowRule("A window.", "from", "to")),

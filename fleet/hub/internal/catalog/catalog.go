@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/content"
 	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -45,10 +46,11 @@ type Entry struct {
 	Number int64  `json:"number"`
 	Source string `json:"source"`
 	Commit string `json:"commit"`
+	Path   string `json:"path,omitempty"` // the directory of an archive that holds the fleet
 }
 
 func entryOf(rel *api.Release) Entry {
-	return Entry{Name: rel.Name, Number: rel.Spec.Number, Source: rel.Spec.Source, Commit: rel.Spec.Commit}
+	return Entry{Name: rel.Name, Number: rel.Spec.Number, Source: rel.Spec.Source, Commit: rel.Spec.Commit, Path: source.ArchivePath(rel)}
 }
 
 // Catalog is safe for concurrent use and never waits for a release that is being made. Only the leader loads the
@@ -148,11 +150,14 @@ func (c *Catalog) fleetAt(ctx context.Context, e Entry) (*repo.Fleet, error) {
 }
 
 func (c *Catalog) treeAt(ctx context.Context, e Entry) (fs.FS, error) {
-	source, err := c.cfg.Objects.Source(ctx, e.Source)
+	src, err := c.cfg.Objects.Source(ctx, e.Source)
 	if err != nil {
 		return nil, err
 	}
-	tree, err := c.cfg.Tree(ctx, source, e.Commit)
+	tree, err := c.cfg.Tree(ctx, src, e.Commit)
+	if err == nil {
+		tree, err = source.Within(tree, e.Path)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open commit %s of %s: %w", prose.ShortCommit(e.Commit), e.Name, err)
 	}

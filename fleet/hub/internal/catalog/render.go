@@ -94,7 +94,7 @@ func (c *Catalog) renderer(ctx context.Context, release string) (*render.Rendere
 	if c.cfg.Images != nil {
 		renderer.Images = c.cfg.Images(release)
 	}
-	renderer.Made, err = c.Made(ctx, release)
+	renderer.Made, renderer.MadeKeys, err = c.Made(ctx, release)
 	return &renderer, err
 }
 
@@ -113,12 +113,13 @@ func (c *Catalog) commits(ctx context.Context, e Entry) func(team string) string
 	}
 }
 
-// Made returns a render.Renderer.Made with the bundles of a release.
-func (c *Catalog) Made(ctx context.Context, release string) (func(app, key string) ([]byte, error), error) {
+// Made returns a render.Renderer.Made and MadeKeys with the bundles of a release.
+func (c *Catalog) Made(ctx context.Context, release string) (made func(app, key string) ([]byte, error), keys func(app string) []string, err error) {
 	bundles, err := c.recorded(ctx, release)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	keys = func(app string) []string { return slices.Collect(maps.Keys(bundles[app])) }
 	return func(app, key string) ([]byte, error) {
 		digest, ok := bundles[app][key]
 		if !ok {
@@ -130,7 +131,7 @@ func (c *Catalog) Made(ctx context.Context, release string) (func(app, key strin
 			return nil, nil
 		}
 		return data, err
-	}, nil
+	}, keys, nil
 }
 
 func (c *Catalog) recorded(ctx context.Context, release string) (recordedBundles, error) {

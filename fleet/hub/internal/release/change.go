@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"slices"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/pins"
@@ -22,6 +24,7 @@ import (
 type change struct {
 	team   string // "" for the platform
 	commit string
+	path   string // the directory of the commit that tree is
 	tree   fs.FS
 
 	base      *api.Release // the newest; nil if there is none
@@ -40,7 +43,12 @@ func teamOf(sourceName string) string {
 
 func (p *Publisher) newChange(ctx context.Context, sourceName, commit string, tree fs.FS, newest string) (*change, error) {
 	c := &change{team: teamOf(sourceName), commit: commit, tree: tree}
-	var err error
+	src, err := p.cfg.Objects.Source(ctx, sourceName)
+	if err == nil {
+		c.path = source.PathOf(src)
+	} else if !apierrors.IsNotFound(err) { // a plan needs no source
+		return nil, err
+	}
 	if p.cfg.Regions.Own != "" {
 		if c.team != "" {
 			return nil, remedy.Wrap(errors.New("this hub is a region, and takes the teams' commits from its parent"), "push there")
@@ -102,7 +110,8 @@ func (c *change) differs(team string) bool {
 		return team == c.team
 	}
 	name := sourceOf(team)
-	return c.parts.Of(name).Hash != c.baseParts.Of(name).Hash
+	now, before := c.parts.Of(name), c.baseParts.Of(name)
+	return now.Hash != before.Hash || now.Path != before.Path
 }
 
 // commitOf implements render.Renderer.Commit.
@@ -149,7 +158,7 @@ func (p *Publisher) render(ctx context.Context, c *change, fleet *repo.Fleet, ow
 				slices.ContainsFunc(fleet.Apps, func(a *repo.App) bool { return a.Name == had.Name && a.TeamName() == had.Team })
 		}
 	}
-	made, err := p.cfg.Catalog.Made(ctx, c.baseName())
+	made, keys, err := p.cfg.Catalog.Made(ctx, c.baseName())
 	if err != nil {
 		return nil, repo.Findings{{File: ".", Text: err.Error(), Try: "push again"}}
 	}
@@ -158,6 +167,12 @@ func (p *Publisher) render(ctx context.Context, c *change, fleet *repo.Fleet, ow
 			return nil, nil
 		}
 		return made(app, key)
+	}
+	as.Rest.MadeKeys = func(app string) []string {
+		if !unchanged[app] {
+			return nil
+		}
+		return keys(app)
 	}
 	result, findings := own.RenderChange(ctx, fleet, as, targets, previous)
 	if result != nil && c.team != "" {
@@ -172,9 +187,10 @@ func (p *Publisher) render(ctx context.Context, c *change, fleet *repo.Fleet, ow
 	return result, findings
 }
 
-// compose returns the commit to release, and its parts if the fleet has teams.
+// compose returns the commit to release, and its parts if the fleet has teams or is in a directory.
 func (p *Publisher) compose(ctx context.Context, c *change, fleet *repo.Fleet, src *api.Source) (string, source.Parts, error) {
-	if len(fleet.Teams) == 0 || c.parts != nil {
+	whole := c.path == "" || source.IsArchive(c.commit)
+	if (len(fleet.Teams) == 0 && whole) || c.parts != nil {
 		return c.commit, c.parts, nil
 	}
 	if source.IsArchive(c.commit) {
@@ -194,7 +210,7 @@ func (p *Publisher) compose(ctx context.Context, c *change, fleet *repo.Fleet, s
 	for _, name := range names {
 		part := c.baseParts.Of(name)
 		if part.Source = name; name == src.Name {
-			part.Hash, part.Commit = c.commit, info
+			part.Hash, part.Path, part.Commit = c.commit, c.path, info
 		}
 		parts = append(parts, part)
 	}

@@ -32,7 +32,7 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit string, out 
 	if err != nil {
 		return err
 	}
-	if p.isReleased(sourceName, commit) { // Run saw the commit first
+	if p.isReleased(src, commit) { // Run saw the commit first
 		if p.byTeam == teamOf(sourceName) {
 			fmt.Fprint(out, p.rolloutNames)
 		}
@@ -76,7 +76,8 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 		return err
 	}
 	checked := p.takeChecked(src.Name, commit)
-	if checked.fleet == nil {
+	if checked.fleet == nil || checked.change.path != source.PathOf(src) {
+		checked = checkedCommit{}
 		if checked.change, checked.fleet, err = p.loadCommit(ctx, src, commit); err != nil {
 			return err
 		}
@@ -137,6 +138,9 @@ func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source
 
 func (p *Publisher) loadCommit(ctx context.Context, src *api.Source, commit string) (*change, *repo.Fleet, error) {
 	tree, err := p.cfg.Repositories.Tree(ctx, src, commit)
+	if err == nil {
+		tree, err = source.Within(tree, source.PathOf(src))
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open commit %s: %w", prose.ShortCommit(commit), err)
 	}
@@ -161,8 +165,9 @@ func (p *Publisher) renderCommit(ctx context.Context, c *change, fleet *repo.Fle
 	renderer := p.cfg.Accepted
 	renderer.Cohorts, renderer.Images = cohorts.Of, images
 	// An archive is not pushed, so nothing has checked it yet. A team's head may be from before the team was declared, or
-	// have been checked beside other commits than the newest release has.
-	if source.IsArchive(c.commit) || c.team != "" {
+	// have been checked beside other commits than the newest release has. A push has checked another directory if spec.path
+	// has changed since.
+	if source.IsArchive(c.commit) || c.team != "" || c.path != p.releasedPath(sourceOf(c.team)) {
 		renderer.Accepted, renderer.Secrets = false, p.cfg.Strict.Secrets
 		renderer.NewlyOutside = p.newlyOutside(ctx, p.newest)
 		if c.team != "" {
@@ -212,7 +217,7 @@ func (p *Publisher) releaseObject(ctx context.Context, src *api.Source, c *chang
 	if err != nil {
 		return nil, err
 	}
-	pushed := source.Part{Source: src.Name, Hash: commit}
+	pushed := source.Part{Source: src.Name, Hash: commit, Path: c.path}
 	if len(parts) > 0 {
 		pushed = c.pushed(parts)
 	} else if pushed.Commit, err = p.cfg.Repositories.Describe(src, commit); err != nil {
@@ -227,6 +232,9 @@ func (p *Publisher) releaseObject(ctx context.Context, src *api.Source, c *chang
 			Message: prose.Truncate(pushed.Message, 16000), PushedBy: prose.Truncate(user, 500),
 			CommittedAt: &metav1.Time{Time: pushed.When.UTC().Truncate(time.Second)}, Apps: variants(fleet, rendered),
 		},
+	}
+	if c.parts == nil { // a region's source has no path
+		rel.Annotations = source.PathAnnotations(append(parts, pushed)...)
 	}
 	for _, part := range parts {
 		rel.Spec.Commits = append(rel.Spec.Commits, api.SourceCommit{Source: part.Source, Commit: part.Hash})

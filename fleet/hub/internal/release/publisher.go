@@ -102,7 +102,8 @@ type Publisher struct {
 
 	// The lock of cfg.Desired guards these.
 	newest       string
-	commits      []api.SourceCommit    // of newest, if it has teams
+	commits      []api.SourceCommit    // of newest, if it is composed
+	annotations  map[string]string     // of newest
 	byTeam       string                // the team whose push made newest
 	rolloutNames string                // of newest, as its pusher is shown them
 	appsShown    string                // the release that the App objects describe
@@ -190,6 +191,7 @@ func (p *Publisher) load(ctx context.Context) error {
 	}
 	tx.Reset()
 	p.newest, p.appsShown, p.commits, p.noTeams = p.cfg.Catalog.Newest(), "", nil, false
+	p.annotations = nil
 	clear(p.failed)
 	if p.newest == "" {
 		return nil
@@ -225,7 +227,7 @@ func (p *Publisher) reconcile(ctx context.Context) error {
 		return err
 	}
 	var unreleased error
-	if !p.isReleased(src.Name, head) {
+	if !p.isReleased(src, head) {
 		if unreleased = p.publish(ctx, tx, src, head); unreleased == nil {
 			p.reconcileTeams(ctx, tx)
 			return nil
@@ -250,5 +252,5 @@ func (p *Publisher) newestCommit() string { return p.cfg.Catalog.Get(p.newest).C
 
 func (p *Publisher) setNewest(rel *api.Release) {
 	p.newest, p.commits, p.byTeam = rel.Name, rel.Spec.Commits, rel.Labels[api.LabelTeam]
-	p.rolloutNames = ""
+	p.annotations, p.rolloutNames = rel.Annotations, ""
 }

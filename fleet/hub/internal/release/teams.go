@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/internal/desired"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/internal/source"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/repo"
@@ -31,8 +32,8 @@ var teamsResource = kinds.Of[*api.Team]().Resource
 
 // failedHead is a team's commit that could not be released on top of one of the platform's.
 type failedHead struct {
-	commit, platform string
-	until            time.Time
+	commit, path, platform string
+	until                  time.Time
 }
 
 // released returns a source's commit in the newest release.
@@ -49,8 +50,13 @@ func (p *Publisher) released(sourceName string) string {
 }
 
 // isReleased reports whether the newest release has a source's commit. A region's head is the composed commit itself.
-func (p *Publisher) isReleased(sourceName, commit string) bool {
-	return commit == p.released(sourceName) || (sourceName == objects.DefaultSource && commit == p.newestCommit())
+func (p *Publisher) isReleased(src *api.Source, commit string) bool {
+	sameCommit := commit == p.released(src.Name) || (src.Name == objects.DefaultSource && commit == p.newestCommit())
+	return sameCommit && source.PathOf(src) == p.releasedPath(src.Name)
+}
+
+func (p *Publisher) releasedPath(sourceName string) string {
+	return source.ReleasedPath(p.annotations, sourceName)
 }
 
 // reconcileTeams releases the teams' heads that have no release. A team's failure goes into the status of its source,
@@ -68,9 +74,9 @@ func (p *Publisher) reconcileTeams(ctx context.Context, tx *desired.Tx) {
 			continue // deleted: the team keeps its last commit, and the next release creates the source again
 		}
 		head, err := p.cfg.Repositories.Head(src)
-		attempt, last := failedHead{commit: head, platform: p.released(objects.DefaultSource)}, p.failed[src.Name]
-		if (err == nil && (head == "" || p.isReleased(src.Name, head))) ||
-			(last.commit == head && last.platform == attempt.platform && time.Now().Before(last.until)) {
+		attempt, last := failedHead{commit: head, path: source.PathOf(src), platform: p.released(objects.DefaultSource)}, p.failed[src.Name]
+		if (err == nil && (head == "" || p.isReleased(src, head))) ||
+			(last.commit == head && last.path == attempt.path && last.platform == attempt.platform && time.Now().Before(last.until)) {
 			continue
 		}
 		if err == nil {
@@ -202,7 +208,9 @@ func revocations(before, after *repo.Fleet) (warnings []string) {
 		if t == nil {
 			continue
 		}
-		lost := slices.DeleteFunc(slices.Clone(was.Spec.Hosts), func(host string) bool { return team.HasHost(&t.Team, host) })
+		lost := slices.DeleteFunc(slices.Clone(was.Spec.Hosts), func(host string) bool {
+			return slices.Contains(t.Spec.Hosts, host) || team.HasHost(&t.Team, host)
+		})
 		for _, port := range was.Spec.Ports {
 			if !slices.Contains(t.Spec.Ports, port) {
 				lost = append(lost, fmt.Sprint("port ", port))

@@ -104,6 +104,9 @@ func (s *Sources) secret(ctx context.Context, name string) (map[string][]byte, e
 	return secret.Data, nil
 }
 
+// maxOtherFileBytes bounds the files of a repository that holds more than the fleet. GitHub takes no larger ones.
+const maxOtherFileBytes = 100 << 20
+
 // pull fetches a remote source, and returns its head and whether that changed.
 func (s *Sources) pull(ctx context.Context, name string) (string, bool, error) {
 	source, err := s.cfg.Objects.Source(ctx, name)
@@ -118,10 +121,14 @@ func (s *Sources) pull(ctx context.Context, name string) (string, bool, error) {
 		return "", false, err
 	}
 	var output strings.Builder
-	commit, changed, err := s.server.Pull(ctx, name, git.Remote{
+	remote := git.Remote{
 		URL: source.Spec.URL, Branch: source.Spec.Branch, Username: string(secret["username"]), Password: string(secret["password"]),
 		Identity: secret["identity"], KnownHosts: secret["known_hosts"], CA: secret["ca.crt"], MaxBytes: source.Spec.MaxBytes,
-	}, &output)
+	}
+	if PathOf(source) != "" {
+		remote.MaxFileBytes = maxOtherFileBytes
+	}
+	commit, changed, err := s.server.Pull(ctx, name, remote, &output)
 	s.reportPulled(ctx, name, commit, err)
 	if err != nil && output.Len() > 0 && !errors.Is(err, git.ErrUnreachable) {
 		err = fmt.Errorf("%w: %s", err, output.String())

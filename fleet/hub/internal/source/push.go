@@ -78,6 +78,9 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 			return remedy.Wrap(fmt.Errorf("%s is what the fleet runs: it cannot be deleted", u.Ref), "push a commit without the apps that should go")
 		}
 		files, err := tree(u.New)
+		if err == nil {
+			files, err = Within(files, PathOf(source))
+		}
 		if err != nil {
 			return err
 		}

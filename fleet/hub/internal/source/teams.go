@@ -32,7 +32,8 @@ const (
 // Part is one repository's commit in a composed commit.
 type Part struct {
 	Source string `json:"source"`
-	Hash   string `json:"commit"` // empty for a team that has not pushed yet
+	Hash   string `json:"commit"`         // empty for a team that has not pushed yet
+	Path   string `json:"path,omitempty"` // the directory of that commit; empty for the root
 	Commit
 }
 
@@ -79,11 +80,13 @@ func (s *Sources) Compose(ctx context.Context, base string, parts Parts, changed
 	}
 	c := git.Composition{Grafts: map[string]git.Subtree{}, Files: map[string][]byte{partsFile: list}}
 	for _, part := range parts {
-		from := git.Subtree{Repo: part.Source, Commit: part.Hash}
+		from := git.Subtree{Repo: part.Source, Commit: part.Hash, Dir: part.Path}
 		if part.Source != changed {
 			from = git.Subtree{Repo: s.repositoryOf(base), Commit: base, Dir: repo.TeamsFolder + "/" + part.Source}
 		}
 		switch {
+		case part.Source == objects.DefaultSource && part.Source == changed:
+			c.Root = from
 		case part.Source == objects.DefaultSource:
 			c.Root = git.Subtree{Repo: from.Repo, Commit: from.Commit}
 		case part.Hash != "":
