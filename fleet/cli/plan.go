@@ -25,7 +25,11 @@ import (
 
 // repositoryCommands are the commands that render a working copy of the fleet repository.
 func repositoryCommands(s Streams) []*cli.Command {
-	return []*cli.Command{fleetPlan(s), fleetDiff(s), fleetRender(s), fleetLock(s)}
+	commands := []*cli.Command{fleetPlan(s), fleetDiff(s), fleetRender(s), fleetLock(s), fleetImport(s)}
+	for _, command := range commands {
+		command.Before = quietLibraries(s)
+	}
+	return commands
 }
 
 func fleetPlan(s Streams) *cli.Command {

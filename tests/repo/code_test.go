@@ -26,6 +26,7 @@ var changingVariablesKnown = exceptions{
 	"pkg/kube/apiserver: controlplane.IdentityLeaseRenewIntervalPeriod": "upstream has no other way to set it",
 	"pkg/kube/controlplane: upstream.IdentityLeaseRenewIntervalPeriod":  "as above",
 	"pkg/kube/process: corev1.AddToScheme":                              "a library would change the scheme of all clients while they read it",
+	"fleet/cli: os.Stderr":                                              "kustomize prints its warnings there, and has no option for that",
 	"pkg/cli: os.Args":                                                  "kubectl reads its arguments from there",
 	"cmd/atoll: os.Args":                                                "the original shows secrets to all users of the machine, and is written over",
 	"pkg/datastore: wal.SegmentSizeBytes":                               "etcd's log has no other way to be told",

@@ -6,6 +6,7 @@ package scaffold
 import (
 	"embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -125,4 +126,34 @@ func write(dir string, files map[string][]byte) ([]string, error) {
 		}
 	}
 	return names, nil
+}
+
+// Create writes a repository and its schemas into dir, which must be missing or empty. A missing one appears whole
+// or not at all.
+func Create(dir string, files map[string][]byte) (err error) {
+	all, err := schemaFiles("")
+	if err != nil {
+		return err
+	}
+	maps.Copy(all, files)
+	dir, err = filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
+		return err
+	}
+	staging, err := os.MkdirTemp(filepath.Dir(dir), ".import-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
+	if _, err := write(filepath.Join(staging, "new"), all); err != nil {
+		return err
+	}
+	if _, err := os.Stat(dir); err == nil { // it may be the working directory, which a rename would take from its user
+		_, err = write(dir, all)
+		return err
+	}
+	return os.Rename(filepath.Join(staging, "new"), dir)
 }

@@ -1,10 +1,13 @@
 package migrate
 
 import (
+	"path"
 	"reflect"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/atollhq/atoll/fleet/repo"
 )
 
 // maxSets bounds the choices of an app and their selectors, whose number can double with each choice.
@@ -27,7 +30,7 @@ func (t *translation) combine(choices []choice) app {
 		}
 	}
 	if len(deployed) == 0 {
-		t.todo("no cluster gets this bundle: delete its directory, or set targets")
+		t.note("no cluster gets this bundle")
 		return app{}
 	}
 	all := *deployed[len(deployed)-1]
@@ -38,7 +41,7 @@ func (t *translation) combine(choices []choice) app {
 	rest := []siteSet{{}}
 	for _, c := range choices {
 		if len(rest)+len(all.Overlays) > maxSets {
-			t.todo("%s and the entries after it are left out: use variables for what differs between many sites", c.name)
+			t.todo(ManySites, "%s and the entries after it are left out", c.name)
 			break
 		}
 		var sets []siteSet
@@ -46,12 +49,10 @@ func (t *translation) combine(choices []choice) app {
 			continue
 		}
 		if !reflect.DeepEqual(c.app.identity, all.identity) {
-			t.todo("%s differs in a key that no overlay has, such as namespace, dependsOn or variables: "+
-				"give those sites the variables, or an app of their own", c.name)
+			t.todo(SecondApp, "%s differs in a key that no overlay has, such as namespace, dependsOn or variables", c.name)
 		}
-		if c.app.Path != all.Path && (!t.isKustomization(c.app.Path) || !t.isKustomization(all.Path)) {
-			t.todo("the path of overlay %s replaces the app's only if both have a kustomization.yaml: "+
-				"add those files, or make two apps", c.name)
+		if c.app.Path != all.Path && (!t.isKustomization(c.app) || !t.isKustomization(&all)) {
+			t.todo(SecondApp, "the path of overlay %s replaces the app's only if both have a kustomization.yaml", c.name)
 		}
 		for _, s := range sets {
 			if len(deployed) < len(choices) {
@@ -65,8 +66,8 @@ func (t *translation) combine(choices []choice) app {
 	return all
 }
 
-func (t *translation) isKustomization(dir string) bool {
-	return t.exists(t.dir, dir, "kustomization.yaml") || t.exists(t.dir, dir, "kustomization.yml")
+func (t *translation) isKustomization(a *app) bool {
+	return a.Engine == repo.Kustomize || kustomizationIn(t.Files, path.Join(t.dir, a.Path)) != ""
 }
 
 // changesFrom returns the overlays that turn base into c.

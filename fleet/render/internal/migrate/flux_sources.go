@@ -36,6 +36,9 @@ func (o *fluxObject) source(ref Tree) Tree {
 // directory returns the path, from the new app, of a directory of a source. The root of the Flux repository is not
 // known, but is above the object's file.
 func (o *fluxObject) directory(ref Tree, dir string) string {
+	if o.locate != nil {
+		return o.locate(ref, dir)
+	}
 	kind, name, source := get[string](ref, "kind"), get[string](ref, "name"), o.source(ref)
 	inside := dir
 	if kind == "ExternalArtifact" { // by convention named after the directory that it is made of
@@ -50,8 +53,8 @@ func (o *fluxObject) directory(ref Tree, dir string) string {
 	}
 	how := ""
 	if kind == "OCIRepository" {
-		how = ", with `flux pull artifact`"
+		how = "; `flux pull artifact` writes them"
 	}
-	o.todo("copy the files of %s %s to %s/source%s", kind, cmp.Or(withoutLogin(get[string](source, "url")), name), o.dir, how)
-	return path.Join("source", dir)
+	o.todo(CopyFiles, "the files of %s %s are not in this repository%s", kind, cmp.Or(withoutLogin(get[string](source, "url")), name), how)
+	return path.Join(copiedFiles, dir)
 }

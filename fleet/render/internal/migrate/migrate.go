@@ -1,29 +1,30 @@
-// Package migrate translates Flux's objects and Rancher Fleet's fleet.yaml into app.yaml, for the messages of a plan.
+// Package migrate translates the repositories of Flux, Argo CD, Rancher Fleet and K3s into atoll's. Import writes a whole
+// repository; Flux and Rancher give one app.yaml, for the messages of a plan. DESIGN.md explains the import.
 //
-// A translation takes the keys that it understands out of its input. Whatever remains becomes a TODO comment, so no
-// setting is lost silently. Messages reach logs and pull requests, so values that look like secrets are left out too.
+// A translation takes the keys that it understands out of its input. Whatever remains becomes a task or a note, so no
+// setting is lost silently. Values that look like secrets are left out.
 package migrate
 
 import (
-	"fmt"
 	"io/fs"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/repo"
 )
 
 // Repository is where a translation looks up the files that its input names.
 type Repository struct {
 	Files fs.FS
-	// IsSecret reports whether a value must not be printed.
+	// IsSecret reports whether a value must not be printed. It is nil if Files has no such value.
 	IsSecret func(key, value string) bool
 
-	sources []Tree // Flux's, in all files; nil until one is needed
+	sources []Tree            // Flux's, in all files; nil until one is needed
+	byName  map[string][]Tree // the ConfigMaps of all files, likewise
 }
 
 // app is an app.yaml.
@@ -43,6 +44,10 @@ type identity struct {
 	Archive         archive             `yaml:"archive,omitempty"`
 	DependsOn       []string            `yaml:"dependsOn,omitempty,flow"`
 	Guards          guards              `yaml:"guards,omitempty"`
+	Strategy        strategy            `yaml:"strategy,omitempty"`
+	RunHooks        bool                `yaml:"runHooks,omitempty"`
+	APIVersions     []string            `yaml:"apiVersions,omitempty"`
+	Substitute      wire.Substitution   `yaml:"substitute,omitempty"`
 	Variables       map[string]variable `yaml:"variables,omitempty"`
 }
 
@@ -63,9 +68,13 @@ type (
 	guards  struct {
 		KeepOnRemoval bool `yaml:"keepOnRemoval"`
 	}
+	strategy struct {
+		Deadline string `yaml:"progressDeadline,omitempty"`
+	}
 	variable struct {
-		Type    string
-		Default any
+		Type     string
+		Default  any  `yaml:",omitempty"`
+		Required bool `yaml:",omitempty"`
 	}
 	chart struct {
 		Repository string `yaml:",omitempty"`
@@ -86,28 +95,8 @@ type (
 // translation is the work on one app.yaml.
 type translation struct {
 	*Repository
-	dir   string // of the new app.yaml
-	todos []string
-}
-
-func (t *translation) todo(format string, args ...any) {
-	text := "# TODO: " + repo.Printable(fmt.Sprintf(format, args...)) + "\n"
-	if !slices.Contains(t.todos, text) {
-		t.todos = append(t.todos, text)
-	}
-}
-
-// leftOver names the keys that the translation has not taken. hints are by the beginning of a key.
-func (t *translation) leftOver(rest Tree, hints map[string]string) {
-	for _, key := range keysOf(rest, "") {
-		hint := "has no equivalent in app.yaml"
-		for prefix, text := range hints {
-			if key == prefix || strings.HasPrefix(key, prefix+".") {
-				key, hint = prefix, "is not carried over: "+text
-			}
-		}
-		t.todo("%s %s", key, hint)
-	}
+	dir string // from which the app's paths start
+	advice
 }
 
 // relative returns a path of the repository as the new app.yaml names it.
@@ -143,7 +132,11 @@ func toYAML(value any) string {
 	return out.String()
 }
 
-// text writes the app, below its TODO comments.
+// text writes the app, below its tasks and notes as comments.
 func (t *translation) text(a app) string {
-	return strings.Join(t.todos, "") + toYAML(a)
+	var comments strings.Builder
+	for _, task := range t.tasks {
+		comments.WriteString("# TODO: " + task.What + ": " + task.Try + "\n")
+	}
+	return comments.String() + noteComments(t.notes) + toYAML(a)
 }

@@ -7,10 +7,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/atollhq/atoll/fleet/repo"
 )
@@ -26,8 +25,11 @@ var (
 
 // bundle is the translation of one fleet.yaml.
 type bundle struct {
-	translation
-	layers []string // the directories below overlays/ that the app still needs
+	*translation
+	layers    []string // the directories below overlays/ that the app still needs
+	release   string   // the name that Rancher Fleet gives a release by default, if that is known
+	targets   []any    // of the GitRepo
+	overrides []any    // which replace targets
 }
 
 // LooksLikeBundle reports whether a fleet.yaml has the keys of Rancher Fleet's. The text need not be valid YAML.
@@ -40,10 +42,24 @@ func (r *Repository) Rancher(file string) (text string, obsolete []string, ok bo
 	if !LooksLikeBundle([]byte(toYAML(options))) {
 		return "", nil, false
 	}
-	b := &bundle{translation: translation{Repository: r, dir: path.Dir(file)}}
+	b := &bundle{translation: &translation{Repository: r, dir: path.Dir(file)}}
+	all := b.translate(options)
+	obsolete = []string{path.Base(file)}
+	if all.Engine == repo.Raw {
+		obsolete = append(obsolete, b.obsoleteOverlays()...)
+	}
+	return withSiteName(b.text(all)), obsolete, true
+}
+
+func withSiteName(text string) string { return clusterName.ReplaceAllLiteralString(text, "${site}") }
+
+// translate uses up the options.
+func (b *bundle) translate(options Tree) app {
+	var ok bool
+	b.overrides = take[[]any](options, "overrideTargets")
 	entries := mappings(slices.Concat(take[[]any](options, "targetCustomizations"), take[[]any](options, "targets")))
 	if len(entries) > maxSets {
-		b.todo("only %d of the targetCustomizations are shown: use variables for what differs between many sites", maxSets)
+		b.todo(ManySites, "only %d of the targetCustomizations are carried over", maxSets)
 		entries = entries[:maxSets]
 	}
 	b.preferValuesFiles(options, options)
@@ -52,7 +68,7 @@ func (r *Repository) Rancher(file string) (text string, obsolete []string, ok bo
 		name := strings.Trim(notInName.ReplaceAllString(strings.ToLower(take[string](entry, "name")), "-"), "-")
 		c := choice{name: cmp.Or(name, fmt.Sprint("target-", i+1))}
 		if c.sites, ok = b.selector(entry); !ok {
-			b.todo("%s is left out, because it has no valid selector", c.name)
+			b.todo(Selector, "%s is left out, because it has no valid selector", c.name)
 			continue
 		}
 		if !take[bool](entry, "doNotDeploy") {
@@ -69,13 +85,38 @@ func (r *Repository) Rancher(file string) (text string, obsolete []string, ok bo
 		all.Path = ""
 	}
 	if template.MatchString(clusterName.ReplaceAllString(toYAML(all), "")) {
-		b.todo("declare variables in place of the templates for a cluster's labels and values")
+		b.todo(Template, "the values have templates for a cluster's labels or values")
 	}
-	obsolete = []string{path.Base(file)}
-	if all.Engine == repo.Raw {
-		obsolete = append(obsolete, b.obsoleteOverlays()...)
+	all.Targets = b.narrow(all.Targets)
+	return all
+}
+
+// narrow leaves those of an app's targets that the GitRepo selects too. No targets stand for all sites.
+func (b *bundle) narrow(own []target) (both []target) {
+	outer := b.targets
+	if len(b.overrides) > 0 {
+		outer = b.overrides
 	}
-	return clusterName.ReplaceAllLiteralString(b.text(all), "${site}"), obsolete, true
+	if len(own) == 0 {
+		own = []target{{}}
+	}
+	for _, entry := range mappings(outer) {
+		requirements, ok := b.selector(merge(entry))
+		if !ok {
+			b.note("a target without a valid selector matches no cluster, and so is cluster=none")
+			requirements, _ = labels.ParseToRequirements("cluster=none")
+		}
+		for _, t := range own {
+			both = append(both, target{strings.Trim(labels.NewSelector().Add(requirements...).String()+","+t.Sites, ",")})
+		}
+	}
+	if len(both) == 0 {
+		both = own
+	}
+	if slices.Contains(both, target{}) {
+		return nil
+	}
+	return both
 }
 
 // customized merges an entry of targetCustomizations over the bundle's options. Two lists add up.
@@ -101,22 +142,18 @@ func (b *bundle) preferValuesFiles(options, owner Tree) {
 func (b *bundle) selector(entry Tree) (all labels.Requirements, ok bool) {
 	selectors := []Tree{take[Tree](entry, "clusterSelector"), take[Tree](entry, "clusterGroupSelector")}
 	if len(selectors[1]) > 0 {
-		b.todo("give the sites the labels of their cluster groups")
+		b.note("sites need the labels of their cluster groups")
 	}
 	if name := take[string](entry, "clusterName"); name != "" {
-		b.todo("give each site that clusterName selected the label cluster=NAME")
+		b.note("the label cluster=NAME takes the place of clusterName")
 		selectors = append(selectors, Tree{"matchLabels": Tree{"cluster": name}})
 	}
 	if name := take[string](entry, "clusterGroup"); name != "" {
-		b.todo("give the sites of cluster group %s the label group/%[1]s=true", name)
+		b.note("the label group/%s=true takes the place of that cluster group", name)
 		selectors = append(selectors, Tree{"matchLabels": Tree{"group/" + name: "true"}})
 	}
 	for _, tree := range slices.DeleteFunc(selectors, func(s Tree) bool { return s == nil }) {
-		var written metav1.LabelSelector
-		if runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(tree, &written, true) != nil {
-			return nil, false
-		}
-		selector, err := metav1.LabelSelectorAsSelector(&written)
+		selector, err := selectorOf(tree)
 		if err != nil {
 			return nil, false
 		}
@@ -144,21 +181,31 @@ func (b *bundle) app(options Tree) *app {
 			b.addOverlay(a, path.Join("overlays", name))
 		}
 	}
-	drop(options, "name labels correctDrift helm.releaseName helm.atomic helm.waitForJobs helm.maxHistory helm.takeOwnership")
+	a.allow(time.Duration(take[int64](options, "helm.timeoutSeconds")) * time.Second)
+	if take[any](options, "dependsOn") != nil {
+		b.todo(Dependency, "dependsOn names other bundles")
+	}
+	if a.Engine != repo.Helm { // no chart reads these
+		drop(options, "helm.version helm.values helm.valuesFiles helm.valuesFrom")
+	}
+	drop(options, "name labels correctDrift helm.releaseName helm.atomic helm.waitForJobs helm.maxHistory helm.takeOwnership "+
+		"helm.disableDNS helm.disableDependencyUpdate helm.disablePreProcess")
 	b.leftOver(options, map[string]string{
-		"dependsOn": "list the apps that those bundles have become", "overrideTargets": "write targets",
-		"rolloutStrategy": "write strategy.waves", "helm.timeoutSeconds": "set strategy.deadline",
-		"helm.valuesFrom": valuesFromHint, "helm.force": forceHint,
-		"diff": "remove the fields that something else sets, with patches",
+		"rolloutStrategy": wavesNote, "helm.force": forceNote, "diff": driftNote, "ignore": healthNote, "serviceAccount": rightsNote,
+		"helm.skipSchemaValidation": checksNote, "deleteCRDResources": guardsNote, "deleteNamespace": guardsNote, "imageScans": renovateNote,
+		"namespaceAnnotations": "sites give a namespace only labels",
 	})
 	return a
 }
 
 func (b *bundle) helm(a *app, options Tree) {
-	a.Engine, a.Release = repo.Helm, take[string](options, "helm.releaseName")
+	a.Engine, a.Release = repo.Helm, cmp.Or(take[string](options, "helm.releaseName"), b.release)
 	a.Values, a.ValuesFiles = take[Tree](options, "helm.values"), takeTexts(options, "helm.valuesFiles")
+	for _, from := range take[[]any](options, "helm.valuesFrom") { // these win over all others
+		b.addValuesFrom(a, get[Tree](from, "configMapKeyRef"), get[Tree](from, "secretKeyRef"))
+	}
 	if a.Release == "" {
-		b.todo("to keep the names of existing objects, set release to the name that `helm list` shows")
+		b.note("the release is named after the app: to take over running objects, set release to the name that `helm list` shows")
 	}
 	name, repository := withoutLogin(take[string](options, "helm.chart")), take[string](options, "helm.repo")
 	version := takeVersion(options, "helm.version")
@@ -166,14 +213,31 @@ func (b *bundle) helm(a *app, options Tree) {
 	case strings.HasPrefix(cmp.Or(name, repository), "oci://"):
 		a.Chart = ociChart(cmp.Or(name, repository), version)
 	case repository != "":
-		a.Chart = chart{repository, name, version}
+		a.Chart = chart{repository, path.Base(name), version}
 	case packaged != nil:
 		a.Archive = archive{name, "sha256:HEX", packaged[1]}
-		b.todo("download archive.url, and replace HEX by what sha256sum prints for the file")
+		b.todo(Checksum, "the chart is a file without a checksum")
 	case b.exists(b.dir, name):
 		a.Path = path.Clean(name)
 	default:
-		a.Path = "chart"
-		b.todo("copy the chart that helm.chart names to %s/chart", b.dir)
+		a.Path = copiedFiles
+		b.todo(CopyFiles, "the chart %s is not in this repository", name)
 	}
+}
+
+// addValuesFrom takes the values of a ConfigMap that the repository has once.
+func (b *bundle) addValuesFrom(a *app, configMap, secret Tree) {
+	if secret != nil {
+		b.todo(SecretValue, "the values from Secret %s are not carried over", nameOfRef(secret))
+	}
+	if configMap == nil {
+		return
+	}
+	found := b.configMaps(nameOfRef(configMap))
+	if len(found) != 1 {
+		b.todo(MissingValues, "the values from ConfigMap %s are not carried over", nameOfRef(configMap))
+		return
+	}
+	text := textOf(get[Tree](found[0], "data")[cmp.Or(get[string](configMap, "key"), "values.yaml")])
+	a.Values = merge(a.Values, merge(mappings(parse([]byte(text)))...))
 }

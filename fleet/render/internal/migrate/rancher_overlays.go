@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"bytes"
 	"io/fs"
 	"path"
 	"slices"
@@ -21,7 +22,7 @@ func (b *bundle) postRenderer(kustomization Tree, dir string) (all []patch) {
 	all = append(all, patchesOf(slices.Concat(take[[]any](kustomization, "patches"), take[[]any](kustomization, "patchesJson6902")), dir)...)
 	drop(kustomization, "apiVersion kind")
 	for _, key := range keysOf(kustomization, "") {
-		b.todo("%s in %s/kustomization.yaml is not carried over: use patches, or a second app for more objects", key, dir)
+		b.todo(ChartOutput, "%s in %s/kustomization.yaml is not carried over", key, dir)
 	}
 	return all
 }
@@ -30,7 +31,7 @@ func (b *bundle) postRenderer(kustomization Tree, dir string) (all []patch) {
 // file replaces the one of its name. atoll's overlays and patches address objects instead of files.
 func (b *bundle) addOverlay(a *app, dir string) {
 	if !b.exists(b.dir, dir) {
-		b.todo("yaml.overlays names %s, which does not exist", dir)
+		b.note("yaml.overlays names %s, which does not exist", dir)
 	}
 	for _, file := range b.manifests(dir) {
 		name := strings.Replace(strings.TrimPrefix(file, dir+"/"), "_patch.", ".", 1)
@@ -62,7 +63,7 @@ func (b *bundle) addPatch(a *app, file string, originals []Tree) {
 	data, _ := repo.ReadFile(b.Files, path.Join(b.dir, file)) // an unreadable file has no documents
 	docs := parse(data)
 	if len(originals) != 1 || len(docs) != 1 {
-		b.todo("%s is not carried over, because it is not one patch for one object: add it to patches", file)
+		b.todo(ChartOutput, "%s is not carried over, because it is not one patch for one object", file)
 	} else if fields, ok := docs[0].(Tree); ok {
 		a.Patches = append(a.Patches, mergePatch(originals[0], fields))
 	} else {
@@ -108,10 +109,29 @@ func (r *Repository) yamlFiles(dir string) (files []string) {
 		case err != nil:
 		case e.IsDir() && name != dir && strings.HasPrefix(e.Name(), "."):
 			return fs.SkipDir
-		case e.Type().IsRegular() && slices.Contains([]string{".yaml", ".yml", ".json"}, path.Ext(name)):
+		case !e.IsDir() && isYAML(name):
 			files = append(files, name)
 		}
 		return err
 	})
 	return files
+}
+
+// configMaps returns the ConfigMaps of a name in all files.
+func (r *Repository) configMaps(name string) []Tree {
+	if r.byName == nil {
+		r.byName = map[string][]Tree{}
+		for _, file := range r.yamlFiles(".") {
+			data, _ := repo.ReadFile(r.Files, file) // an unreadable file has none
+			if !bytes.Contains(data, []byte("ConfigMap")) {
+				continue
+			}
+			for _, object := range objectsIn(data) {
+				if object["kind"] == "ConfigMap" {
+					r.byName[nameOf(object)] = append(r.byName[nameOf(object)], object)
+				}
+			}
+		}
+	}
+	return r.byName[name]
 }

@@ -14,11 +14,14 @@ func withoutLogin(url string) string { return login.ReplaceAllString(url, "://")
 // withholdSecrets removes what a message must not show. A placeholder instead might be deployed as a password.
 func (t *translation) withholdSecrets(a *app) {
 	a.Chart.Repository = withoutLogin(a.Chart.Repository)
+	if t.IsSecret == nil { // an import has taken them out of the files
+		return
+	}
 	t.withholdValues(a.Values, "values")
 	a.Patches = slices.DeleteFunc(a.Patches, func(p patch) bool {
 		secret := p.Patch != "" && (p.Target["kind"] == "Secret" || t.holdsSecret("", parse([]byte(p.Patch))))
 		if secret {
-			t.todo("a patch is not shown, because it seems to hold a secret: move that into an encrypted Secret")
+			t.todo(SecretElsewhere, "a patch is not shown, because it seems to hold a secret")
 		}
 		return secret
 	})
@@ -30,7 +33,7 @@ func (t *translation) withholdValues(values Tree, at string) {
 			t.withholdValues(inner, at+"."+key)
 		} else if t.holdsSecret(key, values[key]) {
 			delete(values, key)
-			t.todo("%s.%s is not shown, because it seems to hold a secret: move it to an encrypted file", at, key)
+			t.todo(SecretValue, "%s.%s is not shown, because it seems to hold a secret", at, key)
 		}
 	}
 }

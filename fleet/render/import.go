@@ -1,0 +1,221 @@
+package render
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+
+	"sigs.k8s.io/kustomize/api/types"
+
+	"github.com/atollhq/atoll/fleet/internal/fetch"
+	"github.com/atollhq/atoll/fleet/internal/helmchart"
+	"github.com/atollhq/atoll/fleet/internal/lockfile"
+	"github.com/atollhq/atoll/fleet/render/internal/layerfs"
+	"github.com/atollhq/atoll/fleet/render/internal/manifest"
+	"github.com/atollhq/atoll/fleet/render/internal/migrate"
+	"github.com/atollhq/atoll/fleet/repo"
+)
+
+// The types of Import.
+type (
+	ImportOptions = migrate.Options
+	ImportPath    = migrate.Path
+	Imported      = migrate.Result
+)
+
+// Import translates a repository of Flux, Argo CD, Rancher Fleet or K3s into a fleet repository, locks it and checks it.
+// It changes no file. The result is complete although something may be left to do.
+func (r *Renderer) Import(ctx context.Context, options ImportOptions) (*Imported, error) {
+	t := &importTools{sources: fetch.Resolving(r.Remote, lockfile.Lock{}), renderer: *r, git: map[lockfile.GitRef]fetchedGit{}}
+	t.renderer.Workers, t.renderer.Apart = nil, nil // the old files are the user's own
+	patterns := secretPatterns()
+	return migrate.Import(options, migrate.Tools{
+		Kustomize: func(files fs.FS, dir string) ([]migrate.Object, error) { return t.kustomize(ctx, files, dir) },
+		Helm: func(files fs.FS, dir, release, namespace string, values []migrate.Tree) ([]migrate.Object, error) {
+			return t.helm(ctx, files, &repo.App{Path: dir, Release: release, Namespace: namespace}, values)
+		},
+		Git: func(url, ref string) (fs.FS, string, error) {
+			return t.fetchGit(ctx, lockfile.GitRef{Repository: url, Ref: ref})
+		},
+		Download: func(url string) ([]byte, error) { return fetch.Resolving(r.Remote, lockfile.Lock{}).File(ctx, url) },
+		Check:    func(files fs.FS) migrate.Outcome { return t.check(ctx, files) },
+		IsSecret: isClearSecret,
+		IsSecretEnv: func(name, value string) bool {
+			return isSecretEnv(name, value) && value != "" && !notSecret.MatchString(value)
+		},
+		Tokens: func(text []byte) (found [][]int) {
+			for _, p := range patterns {
+				found = append(found, slices.DeleteFunc(p.find(text), func(at []int) bool { return bytes.HasSuffix(text[:at[1]], []byte("EXAMPLE")) })...)
+			}
+			return found
+		},
+	})
+}
+
+// importTools gives package migrate the renderer's engines.
+type importTools struct {
+	renderer Renderer
+	sources  *fetch.Session
+	git      map[lockfile.GitRef]fetchedGit
+	// failed has the findings of the apps whose sources could not be pinned, by app.yaml, so that each is tried once.
+	failed map[string]repo.Findings
+}
+
+type fetchedGit struct {
+	files  fs.FS
+	commit string
+	err    error
+}
+
+func (t *importTools) fetchGit(ctx context.Context, ref lockfile.GitRef) (fs.FS, string, error) {
+	got, known := t.git[ref]
+	if !known {
+		got.files, got.commit, got.err = t.sources.Git(ctx, ref)
+		t.git[ref] = got
+	}
+	return got.files, got.commit, got.err
+}
+
+func (t *importTools) kustomize(ctx context.Context, files fs.FS, dir string) ([]migrate.Object, error) {
+	r := t.renderer
+	r.restrictions = types.LoadRestrictionsNone
+	v := &variant{app: &repo.App{Path: dir, Engine: repo.Kustomize}, files: files, path: dir}
+	return importedObjects(v, r.buildKustomize(ctx, &repo.Fleet{Files: files}, v, t.sources))
+}
+
+func (t *importTools) helm(ctx context.Context, files fs.FS, app *repo.App, values []migrate.Tree) ([]migrate.Object, error) {
+	app.Engine = repo.Helm
+	for _, layer := range values {
+		if len(layer) > 0 {
+			app.Values = append(app.Values, repo.Values{Inline: layer})
+		}
+	}
+	fleet, v := &repo.Fleet{Files: files, Apps: []*repo.App{app}}, &variant{app: app, files: files, path: app.Path}
+	var err error
+	if v.helm.apis, err = builtinAPIs(fleet); err != nil {
+		return nil, err
+	}
+	findings := assembleChart(ctx, v, t.sources)
+	if len(findings) == 0 {
+		findings = t.renderer.buildHelm(ctx, fleet, v)
+	}
+	return importedObjects(v, findings)
+}
+
+func importedObjects(v *variant, findings repo.Findings) (objects []migrate.Object, err error) {
+	if len(findings) > 0 {
+		first := findings[0]
+		first.Try = "" // that is for a fleet repository
+		return nil, errors.New(strings.TrimPrefix(first.String(), ": "))
+	}
+	for _, o := range v.all() {
+		objects = append(objects, migrate.Object{Data: o.data, File: o.file})
+	}
+	return objects, nil
+}
+
+// check is Lock and Check, except that it goes on past the apps that fail.
+func (t *importTools) check(ctx context.Context, files fs.FS) (out migrate.Outcome) {
+	locked := layerfs.New(files)
+	fleet, findings := repo.Load(locked)
+	if fleet == nil {
+		return migrate.Outcome{Findings: findings}
+	}
+	pins := fetch.Resolving(t.renderer.Remote, t.sources.Used())
+	unpinned := t.pin(ctx, fleet, pins)
+	if used := pins.Used(); len(used.Charts)+len(used.Git)+len(used.Files) > 0 {
+		out.Lock, _ = used.Encode() // without a lock, the plan names each reference
+		locked.Add(LockFile, out.Lock)
+		t.sources = pins
+	}
+	w := newWork(&t.renderer, fleet)
+	_, more := w.render(ctx, nil, Index{unplanned: true})
+	more = slices.DeleteFunc(more, func(f repo.Finding) bool { // the lock's finding has the cause
+		return slices.ContainsFunc(unpinned, func(cause repo.Finding) bool { return cause.File == f.File && cause.Key == f.Key })
+	})
+	out.Findings, out.Apps = slices.Concat(findings, unpinned, more).Sorted(), map[string]migrate.Rendered{}
+	for _, app := range fleet.Apps {
+		if rendered, built := w.renderedForImport(ctx, app); built {
+			out.Apps[app.Name] = rendered
+		}
+	}
+	return out
+}
+
+func (t *importTools) pin(ctx context.Context, fleet *repo.Fleet, pins *fetch.Session) (findings repo.Findings) {
+	if t.failed == nil {
+		t.failed = map[string]repo.Findings{}
+	}
+	for _, app := range fleet.Apps {
+		key := app.File + " " + app.Path + " " + string(app.Engine)
+		if len(t.failed[key]) == 0 {
+			t.failed[key] = t.renderer.resolveApp(ctx, fleet, app, pins)
+		}
+		findings = append(findings, t.failed[key]...)
+	}
+	return findings
+}
+
+func (w *work) renderedForImport(ctx context.Context, app *repo.App) (out migrate.Rendered, built bool) {
+	unknown := map[string]bool{}
+	for _, v := range w.variants {
+		if v.app != app {
+			continue
+		}
+		if len(v.findings) > 0 {
+			return out, false
+		}
+		for _, o := range v.all() {
+			out.Objects = append(out.Objects, o.data)
+			if apiVersion := textAt(o.data, "apiVersion"); w.kinds.Lookup(apiVersion, o.kind()) == nil && w.isForeignGroup(o.id().Group) {
+				if o.kind() != strings.ToLower(o.kind()) { // apiVersions takes no kind in lower case
+					apiVersion += "/" + o.kind()
+				}
+				unknown[apiVersion] = true
+			}
+		}
+		if v.helm.siteOnly {
+			out.Replaced = append(out.Replaced, replacedAtTakeover(ctx, v)...)
+		}
+	}
+	slices.Sort(out.Replaced)
+	out.Unknown, out.Replaced = slices.Sorted(maps.Keys(unknown)), slices.Compact(out.Replaced)
+	out.At = func(site string) (objects []migrate.Tree) {
+		i, _ := slices.BinarySearchFunc(w.sites, site, func(s *place, name string) int { return strings.Compare(s.name, name) })
+		for _, a := range w.sites[i].apps {
+			if a.v.app == app {
+				for _, o := range a.v.all() {
+					objects = append(objects, manifest.Fill(o.data, w.valuesAt(a)))
+				}
+			}
+		}
+		return objects
+	}
+	return out, true
+}
+
+// isForeignGroup is false for the groups of Kubernetes, in which an unknown kind is a mistake or a removed version.
+func (w *work) isForeignGroup(group string) bool {
+	for kind := range w.oldest.Kinds {
+		if strings.HasPrefix(kind, group+"/") {
+			return false
+		}
+	}
+	return strings.Contains(group, ".")
+}
+
+func replacedAtTakeover(ctx context.Context, v *variant) []string {
+	chart := v.helm.chart
+	chart.Values, _ = withPlaceholders(v.helm.values, true)
+	var running []json.RawMessage
+	for _, o := range v.all() {
+		text, _ := json.Marshal(o.data) // it holds JSON's types only
+		running = append(running, text)
+	}
+	return helmchart.Replaced(ctx, &chart, running)
+}
