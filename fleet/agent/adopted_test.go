@@ -84,6 +84,7 @@ func TestAdoptionPlan(t *testing.T) {
 	for _, row := range []struct{ name, manager, from, to, want string }{
 		{"the same", "kubectl-create", "", "", "take over, take over"},
 		{"a variable that a person added", "kubectl-create", ", {name: B, value: b}", "", "take over, restart"},
+		{"a variable that Flux applied", "kustomize-controller", ", {name: B, value: b}", "", "take over, restart"},
 		{"a variable that a controller added", "an-operator", ", {name: B, value: b}", "", "take over, take over"},
 		{"a default written out", "helm", "name: main,", "name: main, imagePullPolicy: IfNotPresent,", "take over, take over"},
 		{"more replicas", "helm", "replicas: 2", "replicas: 3", "take over, change"},

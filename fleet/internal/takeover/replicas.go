@@ -24,7 +24,7 @@ func Replicas(wanted, live *unstructured.Unstructured) (replicas int64, asked bo
 	managed := false
 	for _, e := range live.GetManagedFields() {
 		if FieldsOf(e).Has(fieldpath.MakePathOrDie("spec", "replicas")) {
-			if e.Manager != FieldManager && !IsTool(e.Manager) {
+			if e.Manager != FieldManager && !IsTool(e) {
 				return 0, false
 			}
 			managed = true

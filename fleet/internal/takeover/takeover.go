@@ -32,15 +32,22 @@ type Tool struct {
 	Exact bool // otherwise Name is a prefix: kubectl has a manager for each of its commands
 }
 
-// Tools lists them.
-func Tools() []Tool {
-	return []Tool{{"kubectl", false}, {"before-first-apply", true}, {"helm", true}, {"k9s", true}}
+// Tools lists them for objects of an API group. The delivery tools that atoll replaces are among them: a field that one
+// of those still owned could never be removed by a release. On their own kinds, those tools are controllers.
+func Tools(group string) []Tool {
+	tools := []Tool{{"kubectl", false}, {"before-first-apply", true}, {"helm", true}, {"k9s", true}}
+	if strings.HasSuffix(group, ".fluxcd.io") || strings.HasSuffix(group, ".cattle.io") || group == "argoproj.io" {
+		return tools
+	}
+	return append(tools, Tool{"kustomize-controller", true}, Tool{"helm-controller", true}, Tool{"argocd-controller", true},
+		Tool{"argocd-application-controller", true}, Tool{"fleetagent", true}, Tool{"deploy@", false}) // the last is K3s
 }
 
-// IsTool reports whether a field manager is one of Tools.
-func IsTool(manager string) bool {
-	return slices.ContainsFunc(Tools(), func(t Tool) bool {
-		return manager == t.Name || (!t.Exact && strings.HasPrefix(manager, t.Name))
+// IsTool reports whether an entry of managedFields is that of one of Tools.
+func IsTool(e metav1.ManagedFieldsEntry) bool {
+	group, _, _ := strings.Cut(e.APIVersion, "/")
+	return slices.ContainsFunc(Tools(group), func(t Tool) bool {
+		return e.Manager == t.Name || (!t.Exact && strings.HasPrefix(e.Manager, t.Name))
 	})
 }
 

@@ -12,8 +12,8 @@ import (
 )
 
 // peoplesTools are the names under which tools change fields that people use by hand. kubectl has one for each of its commands.
-func peoplesTools() (all []ssa.FieldManager) {
-	for _, tool := range takeover.Tools() {
+func peoplesTools(group string) (all []ssa.FieldManager) {
+	for _, tool := range takeover.Tools(group) {
 		for _, operation := range []metav1.ManagedFieldsOperationType{metav1.ManagedFieldsOperationUpdate, metav1.ManagedFieldsOperationApply} {
 			all = append(all, ssa.FieldManager{Name: tool.Name, ExactMatch: tool.Exact, OperationType: operation})
 		}
@@ -47,7 +47,7 @@ func takeOver(ctx context.Context, c *cluster.Cluster, o, there *unstructured.Un
 	if cluster.Marked(whatOthersAdd, o, there) || (cluster.Marked(cluster.NeverDeleted, there) && !cluster.Marked(cluster.NeverDeleted, o)) {
 		return nil
 	}
-	patches, err := ssa.PatchReplaceFieldsManagers(there, peoplesTools(), takeover.FieldManager)
+	patches, err := ssa.PatchReplaceFieldsManagers(there, peoplesTools(cluster.RefOf(o).Group), takeover.FieldManager)
 	if err != nil || len(patches) == 0 {
 		return err
 	}

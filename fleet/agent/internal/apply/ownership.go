@@ -34,7 +34,7 @@ func appliedFields(live *unstructured.Unstructured) *fieldpath.Set {
 // controllerOwns reports whether a field is managed by something other than the agent or a tool that people use.
 func controllerOwns(live *unstructured.Unstructured, path fieldpath.Path) bool {
 	return slices.ContainsFunc(live.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool {
-		return e.Manager != takeover.FieldManager && !takeover.IsTool(e.Manager) && takeover.FieldsOf(e).Has(path)
+		return e.Manager != takeover.FieldManager && !takeover.IsTool(e) && takeover.FieldsOf(e).Has(path)
 	})
 }
 

@@ -99,7 +99,7 @@ func predict(ctx context.Context, client dynamic.ResourceInterface, wanted, live
 	}
 	dropped, kept := &fieldpath.Set{}, &fieldpath.Set{}
 	for _, e := range merged.GetManagedFields() {
-		if takeover.IsTool(e.Manager) && e.Subresource == "" {
+		if takeover.IsTool(e) && e.Subresource == "" {
 			dropped = dropped.Union(takeover.FieldsOf(e))
 		} else {
 			kept = kept.Union(takeover.FieldsOf(e))
