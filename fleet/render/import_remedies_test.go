@@ -107,7 +107,7 @@ func remedyCases(origin *remotetest.Origin, packaged []byte) map[string]remedyCa
 		"SecretVariables": {try: migrate.SecretVariables, old: flux("postBuild: {substituteFrom: [{kind: Secret, name: s}]}", withEnv("${PIN}")),
 			follow: fromSecret("value: '${PIN}'"), want: "secretKeyRef"},
 		"Encrypted": {try: migrate.Encrypted, want: "ENC[",
-			old: flux("decryption: {provider: sops}", string(checktest.Must(os.ReadFile("testdata/sops/documents.yaml")))),
+			old:    flux("decryption: {provider: sops}", string(checktest.Must(os.ReadFile("testdata/sops/documents.yaml")))),
 			follow: func(i *importing) { i.encrypt("manifests/shop/m.yaml", secret, secrets.EncryptedKeys) }},
 		"Variables": {try: migrate.Variables, old: flux("postBuild: {substituteFrom: [{kind: ConfigMap, name: s}]}", mapWith("menu", "a: '${CITY}'")), want: `"a":"Oslo"`,
 			follow: func(i *importing) {
@@ -123,11 +123,14 @@ func remedyCases(origin *remotetest.Origin, packaged []byte) map[string]remedyCa
 		"ChartURL": {try: migrate.ChartURL, old: flux("", tillRelease), want: "of-till",
 			follow: func(i *importing) { i.edit(app, "repository: URL", "repository: https://ORIGIN/charts"); i.lock() }},
 		"ChartVersion": {try: migrate.ChartVersion, want: `"1.0.0"`,
-			old: flux("", releaseHead+"chartRef: {kind: OCIRepository, name: shop}\n---\n"+fluxSource+"kind: OCIRepository\nspec: {url: 'oci://ORIGIN/team/till', ref: {digest: 'sha256:0'}}"),
+			old:    flux("", releaseHead+"chartRef: {kind: OCIRepository, name: shop}\n---\n"+fluxSource+"kind: OCIRepository\nspec: {url: 'oci://ORIGIN/team/till', ref: {digest: 'sha256:0'}}"),
 			follow: func(i *importing) { i.edit(app, "version: '*'", "version: 1.0.0"); i.lock() }},
 		"ChartValuesFile": {try: migrate.ChartValuesFile, want: `"1.0.0x"`,
-			old:    flux("", strings.Replace(tillRelease, "chart: till,", "chart: till, valuesFiles: [values-prod.yaml],", 1)+"\n---\n"+tillSource),
-			follow: func(i *importing) { i.edit("apps/till/prod.yaml", "", "note: x"); i.edit(app, "", "valuesFiles: [prod.yaml]") }},
+			old: flux("", strings.Replace(tillRelease, "chart: till,", "chart: till, valuesFiles: [values-prod.yaml],", 1)+"\n---\n"+tillSource),
+			follow: func(i *importing) {
+				i.edit("apps/till/prod.yaml", "", "note: x")
+				i.edit(app, "", "valuesFiles: [prod.yaml]")
+			}},
 		"ChartOutput": {try: migrate.ChartOutput, want: eightLanes, old: texts{
 			"till/fleet.yaml": "helm: {repo: 'https://ORIGIN/charts', chart: till}", "till/kustomization.yaml": "transformers: [lanes.yaml]",
 		}, follow: func(i *importing) { i.edit(app, "", "patches: [{patch: '"+lanesPatch+"'}]") }},
@@ -136,7 +139,9 @@ func remedyCases(origin *remotetest.Origin, packaged []byte) map[string]remedyCa
 			i.edit(app, "sha256:HEX", remotetest.Digest(packaged))
 		}},
 		"CopyFiles": {try: migrate.CopyFiles, old: texts{"till/fleet.yaml": "helm: {chart: 'git@git.example.com:charts//till'}"}, want: `"1.0.0"`,
-			follow: func(i *importing) { i.write(texts{"apps/till/source/Chart.yaml": tillChart, "apps/till/source/templates/m.yaml": remotetest.Template}) }},
+			follow: func(i *importing) {
+				i.write(texts{"apps/till/source/Chart.yaml": tillChart, "apps/till/source/templates/m.yaml": remotetest.Template})
+			}},
 		"Selector": {try: migrate.Selector, old: bundle("targetCustomizations: [{clusterSelector: {env: prod}, helm: {values: {note: x}}}]"), want: `"1.0.0x"`,
 			follow: func(i *importing) { i.edit(app, "", "overlays: [{name: prod, sites: env=prod, values: {note: x}}]") }},
 		"ManySites": {try: migrate.ManySites, old: bundle("targetCustomizations:\n" + many.String()), want: `"1.0.0x"`, follow: func(i *importing) {
@@ -167,7 +172,9 @@ func remedyCases(origin *remotetest.Origin, packaged []byte) map[string]remedyCa
 		"GivePath": {try: migrate.GivePath, want: `"city":"Oslo"`, old: texts{
 			"north/a.yaml": argoApp("menu", "source: {"+ownRepository+", path: menu/oslo}"), "menu/oslo/m.yaml": mapWith("menu", "city: Oslo"),
 			"south/a.yaml": argoApp("menu", "source: {"+ownRepository+", path: menu/rome}"), "menu/rome/m.yaml": mapWith("menu", "city: Rome"),
-		}, follow: again(func(i *importing) { i.options.Paths = []render.ImportPath{{Site: "oslo", Dir: "north"}, {Site: "rome", Dir: "south"}} })},
+		}, follow: again(func(i *importing) {
+			i.options.Paths = []render.ImportPath{{Site: "oslo", Dir: "north"}, {Site: "rome", Dir: "south"}}
+		})},
 		"GiveFile": {try: migrate.GiveFile, want: `"name":"menu"`,
 			old:    texts{"set.yaml": argoObject("ApplicationSet", "menu", "generators: [{clusters: {}}]"+ofSet), "menu/m.yaml": mapWith("menu", "")},
 			follow: again(func(i *importing) { i.options.Clusters = []byte(argoClusters(1)) })},

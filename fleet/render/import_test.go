@@ -193,9 +193,11 @@ func TestImport(t *testing.T) {
 		}, written: "!helmCharts", at: texts{"main": `"2.0.0-file","lanes":"8"|"labels":{"team":"pos"},"name":"of-front","namespace":"pos"|"name":"menu"`}},
 		"Rancher Fleet": {old: texts{
 			"gitrepo.yaml": "{apiVersion: fleet.cattle.io/v1alpha1, kind: GitRepo, metadata: {name: shops}, spec: {repo: 'https://git.example.com/shops', paths: [apps], targets: [{clusterGroup: live}]}}",
-			"apps/m.yaml": mapWith("plain", ""), "apps/.fleetignore": "old.yaml", "apps/old.yaml": mapWith("old", ""), "apps/values.yaml": mapWith("values", "values.yaml: 'note: -map'"),
-			"apps/till/fleet.yaml": "dependsOn: [{name: shops-apps}]\nhelm: {repo: 'https://ORIGIN/charts', chart: till, version: 1.0.0, valuesFrom: [{configMapKeyRef: {name: values}}]}" + forProd + "helm: {version: 2.0.0}",
-			"apps/file/fleet.yaml": "defaultNamespace: file\nhelm: {chart: 'https://ORIGIN/files/till-3.0.0.tgz'}",
+			"apps/m.yaml":  mapWith("plain", ""), "apps/.fleetignore": "old.yaml", "apps/old.yaml": mapWith("old", ""),
+			"apps/values/fleet.yaml": "", "apps/values/v.yaml": "note: -map",
+			"apps/values/kustomization.yaml": "configMapGenerator: [{name: values, files: [values.yaml=v.yaml], options: {disableNameSuffixHash: true}}]",
+			"apps/till/fleet.yaml":           "dependsOn: [{name: shops-apps}]\nhelm: {repo: 'https://ORIGIN/charts', chart: till, version: 1.0.0, valuesFrom: [{configMapKeyRef: {name: values}}]}" + forProd + "helm: {version: 2.0.0}",
+			"apps/file/fleet.yaml":           "defaultNamespace: file\nhelm: {chart: 'https://ORIGIN/files/till-3.0.0.tgz'}",
 		}, clusters: "{apiVersion: fleet.cattle.io/v1alpha1, kind: Cluster, metadata: {name: oslo, labels: {env: prod}}}\n---\n{apiVersion: fleet.cattle.io/v1alpha1, kind: Cluster, metadata: {name: lab}}\n---\n" +
 			"{apiVersion: fleet.cattle.io/v1alpha1, kind: ClusterGroup, metadata: {name: live}, spec: {selector: {matchLabels: {env: prod}}}}",
 			written: "dependsOn: [apps]|" + remotetest.Digest(packaged), at: texts{"oslo": `"2.0.0-map"|of-shops-apps-till|"3.0.0"|plain|!"old"`, "lab": "!ConfigMap"}},

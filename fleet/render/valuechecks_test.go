@@ -47,7 +47,9 @@ func TestEverySitesStepIsChecked(t *testing.T) {
 	expect(t, outcome(t, &render.Renderer{}, citiesWith(fixed, map[int]string{900: "Rome"}), before), "refused", "cannot be changed at site s0900")
 
 	// The label is equal to the value at the last site alone.
-	selected := func(city string) fstest.MapFS { return citiesWith(mapWith("fixed", "city: "+city)+"immutable: true\n", nil) }
+	selected := func(city string) fstest.MapFS {
+		return citiesWith(mapWith("fixed", "city: "+city)+"immutable: true\n", nil)
+	}
 	expect(t, outcome(t, &render.Renderer{}, selected("10.0.0.1"), before), "refused", "site oslo and 999 more")
 }
 

@@ -234,10 +234,11 @@ func (b *bundle) addValuesFrom(a *app, configMap, secret Tree) {
 		return
 	}
 	found := b.configMaps(nameOfRef(configMap))
-	if len(found) != 1 {
+	key := cmp.Or(get[string](configMap, "key"), "values.yaml")
+	if len(found) != 1 || get[Tree](found[0], "data")[key] == nil {
 		b.todo(MissingValues, "the values from ConfigMap %s are not carried over", nameOfRef(configMap))
 		return
 	}
-	text := textOf(get[Tree](found[0], "data")[cmp.Or(get[string](configMap, "key"), "values.yaml")])
+	text := textOf(get[Tree](found[0], "data")[key])
 	a.Values = merge(a.Values, merge(mappings(parse([]byte(text)))...))
 }

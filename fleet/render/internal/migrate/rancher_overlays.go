@@ -123,6 +123,9 @@ func (r *Repository) configMaps(name string) []Tree {
 		r.byName = map[string][]Tree{}
 		for _, file := range r.yamlFiles(".") {
 			data, _ := repo.ReadFile(r.Files, file) // an unreadable file has none
+			if isKustomizationFile(file) {
+				r.addGenerated(path.Dir(file), merge(mappings(parse(data))...))
+			}
 			if !bytes.Contains(data, []byte("ConfigMap")) {
 				continue
 			}
@@ -134,4 +137,20 @@ func (r *Repository) configMaps(name string) []Tree {
 		}
 	}
 	return r.byName[name]
+}
+
+// addGenerated notes the ConfigMaps that a kustomization makes of files.
+func (r *Repository) addGenerated(dir string, k Tree) {
+	for _, generator := range mappings(get[[]any](k, "configMapGenerator")) {
+		data := Tree{}
+		for _, source := range takeTexts(generator, "files") {
+			key, file, keyed := strings.Cut(source, "=")
+			if !keyed {
+				key, file = path.Base(source), source
+			}
+			text, _ := repo.ReadFile(r.Files, path.Join(dir, file)) // the bundle that has the generator reports that
+			data[key] = string(text)
+		}
+		r.byName[nameOfRef(generator)] = append(r.byName[nameOfRef(generator)], Tree{"data": data})
+	}
 }
