@@ -15,6 +15,23 @@ import (
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
+func TestPullWithALargeFile(t *testing.T) {
+	upstream := newHub(t, git.Config{})
+	web := httptest.NewTLSServer(upstream.server)
+	defer web.Close()
+	work := upstream.work(1)
+	upstream.commit(work, "picture", strings.Repeat("x", 2000))
+	upstream.git(work, "push", "-q", "origin", "main")
+	hub, remote := newHub(t, git.Config{Limits: git.Limits{ObjectBytes: 1000}}), git.Remote{URL: web.URL + "/git/fleet", Client: web.Client()}
+	if _, _, err := hub.server.Pull(t.Context(), "pulled", remote, io.Discard); err == nil || !strings.Contains(err.Error(), "more than 1000") {
+		t.Errorf("with the server's limit: %v", err)
+	}
+	remote.MaxFileBytes = 3000
+	if _, changed, err := hub.server.Pull(t.Context(), "pulled", remote, io.Discard); err != nil || !changed {
+		t.Errorf("with the remote's limit: %v, %v", changed, err)
+	}
+}
+
 func TestPull(t *testing.T) {
 	upstream := newHub(t, git.Config{Authorize: func(r *http.Request, _ string, write bool) (string, error) {
 		if _, password, _ := r.BasicAuth(); !write && password != "token" {

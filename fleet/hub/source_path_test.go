@@ -1,13 +1,18 @@
 package hub_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 
@@ -74,4 +79,34 @@ func TestATeamInADirectory(t *testing.T) {
 	awaitRollout(t, f.a.release()+"-points", api.RolloutDone)
 	f.rollOut("b", "signs", "signs-1")
 	f.await("points", "points-1", 3)
+}
+
+func TestAFleetInADirectoryOfAnArchive(t *testing.T) {
+	first := joinShop(t, "packed-a", "packed")
+	c := fleetClone(t, "paco")
+	c.commit("before", map[string]string{"root/app.yaml": "targets: [{sites: packed=yes}]\n", "root/m.yaml": keptMap("root", "one")})
+	awaitRollout(t, c.release(), api.RolloutDone)
+	origin := remotetest.New(t, "")
+	packed := remotetest.Package(t, "shops", "1.0.0", map[string]string{
+		"fleet.yaml": "fleet: 1\n", "menu/app.yaml": "targets: [{sites: packed=yes}]\n", "menu/m.yaml": keptMap("menu", "one"),
+	})
+	secrets := shared.kube.CoreV1().Secrets("atoll-fleet")
+	checktest.Must(secrets.Create(t.Context(), &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Name: "packed"}, Type: "fleet.atoll.dev/host", StringData: map[string]string{"host": origin.Host, "ca.crt": string(origin.CA)},
+	}, metav1.CreateOptions{}))
+	restore := func() {
+		checktest.NoError(t, patchSourceSpec("fleet", `{"type":"Hosted","url":null,"checksum":null,"path":null,"suspend":null}`))
+	}
+	t.Cleanup(func() {
+		restore()
+		checktest.NoError(t, secrets.Delete(context.Background(), "packed", metav1.DeleteOptions{}))
+	})
+	checktest.NoError(t, patchSourceSpec("fleet", fmt.Sprintf(`{"type":"Archive","url":%q,"checksum":%q,"path":"shops","suspend":true}`,
+		origin.Put("/shops.tgz", packed), remotetest.Digest(packed))))
+	awaitApps(t, joinShop(t, "packed-b", "packed"), "root")
+	checktest.NoError(t, patchSourceSpec("fleet", `{"suspend":false}`))
+	awaitApps(t, first, "menu")
+	awaitApps(t, joinShop(t, "packed-c", "packed"), "menu")
+	restore()
+	awaitApps(t, first, "root")
 }

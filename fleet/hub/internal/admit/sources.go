@@ -24,7 +24,6 @@ func warnOfIgnoredFields(ctx context.Context, spec api.SourceSpec) {
 		{"checksum", !archive && spec.Checksum != "", "remove it; to accept only signed commits, set spec.verify"},
 		{"secretRef", hosted && spec.SecretRef != "", "remove it; users push with their own tokens"},
 		{"secretRef", archive && spec.SecretRef != "", "put the login into a Secret of type fleet.atoll.dev/host"},
-		{"suspend", archive && spec.Suspend, "remove it; the archive stays the same until spec.checksum changes"},
 	} {
 		if f.ignored {
 			warning.AddWarning(ctx, "", fmt.Sprintf("spec.%s has no effect on a source of type %s: %s", f.name, spec.Type, f.remedy))

@@ -34,7 +34,7 @@ func TestSourceFieldsOfAnotherTypeGetAWarning(t *testing.T) {
 		"type: Archive, branch: live":        "spec.branch has no effect",
 		"type: Archive, interval: 1m":        "spec.interval has no effect",
 		"type: Archive, secretRef: s":        "fleet.atoll.dev/host",
-		"type: Archive, suspend: true":       "spec.suspend has no effect",
+		"type: Archive, suspend: true":       "",
 		"type: Archive, webhookSecretRef: w": "spec.webhookSecretRef has no effect",
 	} {
 		source := &unstructured.Unstructured{}

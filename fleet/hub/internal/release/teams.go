@@ -51,6 +51,9 @@ func (p *Publisher) released(sourceName string) string {
 
 // isReleased reports whether the newest release has a source's commit. A region's head is the composed commit itself.
 func (p *Publisher) isReleased(src *api.Source, commit string) bool {
+	if src.Spec.Suspend && source.IsArchive(commit) && p.newest != "" { // the new archive is not to be fetched yet
+		return true
+	}
 	sameCommit := commit == p.released(src.Name) || (src.Name == objects.DefaultSource && commit == p.newestCommit())
 	return sameCommit && source.PathOf(src) == p.releasedPath(src.Name)
 }
