@@ -177,8 +177,7 @@ func printImported(w io.Writer, result *render.Imported, dir string) error {
 			ready++
 		}
 	}
-	fmt.Fprintf(&text, "Wrote %s with %s. %d of %s %s no edit.\n", dir, prose.Count(len(result.Sites), "site"),
-		ready, prose.Count(len(result.Apps), "app"), prose.Pick(ready, "needs", "need"))
+	fmt.Fprintf(&text, "Wrote %s with %s. Apps that need no edit: %d of %d.\n", dir, prose.Count(len(result.Sites), "site"), ready, len(result.Apps))
 	if len(result.Notes) > 0 {
 		text.WriteString("\nNotes:\n")
 	}

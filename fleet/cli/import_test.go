@@ -34,7 +34,7 @@ func TestImportCommand(t *testing.T) {
 		code int
 		want string
 	}{
-		{"import --path oslo=good --clusters clusters.yaml old", 0, "Wrote old-atoll with 2 sites. 1 of 1 app needs no edit."},
+		{"import --path oslo=good --clusters clusters.yaml old", 0, "Wrote old-atoll with 2 sites. Apps that need no edit: 1 of 1."},
 		{"render --local --site oslo menu old-atoll", 0, "name: menu"},
 		{"import --path good old", 2, "old-atoll already exists"},
 		{"import --to old/new old", 2, "inside the old repository"},

@@ -50,6 +50,7 @@ func (w *work) finishBuilds() {
 		v.takeHooks()
 		v.dropUninstallHooks()
 		w.readMarks(v)
+		w.warnOfHiddenValues(v)
 		w.protectText(v)
 		v.namespace = w.namespaceOf(v)
 		for _, o := range v.all() {

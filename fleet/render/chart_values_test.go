@@ -48,6 +48,9 @@ func TestAChartSeesTheValue(t *testing.T) {
 		{"eq", `a: {{ eq .Values.city "Oslo" | quote }}`, `"a":"true"`, `"a":"false"`, 2},
 		{"hasPrefix", `a: {{ hasPrefix "Rom" .Values.city | quote }}`, `"a":"false"`, `"a":"true"`, 2},
 		{"replace", `a: {{ replace " " "-" .Values.city }}`, `"a":"Oslo"`, `"a":"Roma-Termini"`, 2},
+		{"trimSuffix", `a: {{ trimSuffix "mini" .Values.city }}`, `"a":"Oslo"`, `"a":"Roma Ter"`, 2},
+		{"trunc", `a: {{ trunc 10 .Values.city }}`, `"a":"Oslo"`, `"a":"Roma Termi"`, 2},
+		{"eq after lower", `a: {{ eq (lower .Values.city) "roma termini" | quote }}`, `"a":"false"`, `"a":"true"`, 2},
 		{"a comparison that a string fails", `a: {{ gt .Values.lanes 8.0 | quote }}`, `"a":"false"`, `"a":"true"`, 2},
 		{"one behind another", `a: x{{ if not .Values.debug }}{{ upper .Values.city }}{{ end }}`, `"a":"xOSLO"`, `"a":"x"`, 3},
 		{"copies", `a: {{ printf "%s in %s" .Values.site .Values.city | trunc 63 | quote }}`, `"a":"oslo in Oslo"`, `"a":"rome in Roma Termini"`, 1},
@@ -66,6 +69,23 @@ func TestAChartSeesTheValue(t *testing.T) {
 			if len(result.Bundles) != row.bundles {
 				t.Errorf("want %d bundles: %+v", row.bundles, result.Variants)
 			}
+		})
+	}
+	for _, row := range [][3]string{
+		{`{{ toYaml .Values.city | printf "c: %s" | quote }}`, `"1.10"`, `"a":"c: \"1.10\""`},
+		{`{{ toYaml .Values.city | printf "c: %s" | quote }}`, `"a: b"`, `"a":"c: 'a: b'"`},
+		{`{{ toJson .Values.city | quote }}`, `'a"b'`, `"a":"\"a\\\"b\""`},
+		{`{{ .Values.city }}`, `"a: b"`, `"a":"a: b"`},
+		{`"{{ .Values.city }}"`, `'a"b'`, `"a":"a\"b"`},
+		{`{{ .Values.city }}`, `"007"`, `"a":"007"`},
+	} {
+		t.Run(row[1]+" in "+row[0], func(t *testing.T) {
+			files := menuRepo("a: "+row[0], "sites/t.yaml", "site: odd\nvariables: {city: "+row[1]+"}")
+			_, result, findings := (&render.Renderer{}).Check(t.Context(), files, nil, render.Index{})
+			if len(findings) > 0 {
+				t.Fatal(findings)
+			}
+			expect(t, objectsAt(t, result, "odd"), row[2])
 		})
 	}
 	t.Run("a schema that wants a number", func(t *testing.T) {

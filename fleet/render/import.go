@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -44,9 +45,10 @@ func (r *Renderer) Import(ctx context.Context, options ImportOptions) (*Imported
 		},
 		Download: func(url string) ([]byte, error) { return fetch.Resolving(r.Remote, lockfile.Lock{}).File(ctx, url) },
 		Check:    func(files fs.FS) migrate.Outcome { return t.check(ctx, files) },
-		IsSecret: isClearSecret,
+		IsSecret: isSecretToImport,
 		IsSecretEnv: func(name, value string) bool {
-			return isSecretEnv(name, value) && value != "" && !notSecret.MatchString(value)
+			isPassword := shortPassword.MatchString(name) && isSecretToImport(name, value)
+			return isPassword || (isSecretEnv(name, value) && value != "" && !notSecret.MatchString(value))
 		},
 		Tokens: func(text []byte) (found [][]int) {
 			for _, p := range patterns {
@@ -55,6 +57,18 @@ func (r *Renderer) Import(ctx context.Context, options ImportOptions) (*Imported
 			return found
 		},
 	})
+}
+
+var (
+	shortPassword = regexp.MustCompile(`(?i)[._-]pwd$`)
+	// base64Key is a random key that begins with a slash, and so looks like a path.
+	base64Key = regexp.MustCompile(`^/[A-Za-z0-9+/]*[A-Z][A-Za-z0-9+/]*[A-Z][A-Za-z0-9+/]{16,}=*$`)
+)
+
+// isSecretToImport suspects more than a push does, because a false alarm costs only a task.
+func isSecretToImport(key, value string) bool {
+	key = shortPassword.ReplaceAllString(key, "_password")
+	return isClearSecret(key, value) || (namesSecret(key) && base64Key.MatchString(value))
 }
 
 // importTools gives package migrate the renderer's engines.
@@ -178,6 +192,9 @@ func (w *work) renderedForImport(ctx context.Context, app *repo.App) (out migrat
 				}
 				unknown[apiVersion] = true
 			}
+		}
+		for _, f := range orderFindings(v) {
+			out.Order = append(out.Order, f.Text+"; "+f.Try)
 		}
 		if v.helm.siteOnly {
 			out.Replaced = append(out.Replaced, replacedAtTakeover(ctx, v)...)

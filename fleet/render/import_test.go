@@ -246,6 +246,17 @@ func TestImportWritesNoSecret(t *testing.T) {
 	})
 	expect(t, i.run(), "!hunter2", "!"+encoded, "!withheld", "shop/db.env:1: PIN", "shop/app.conf:2: password", "shop/r.yaml:6: password", "${DB_PASSWORD} from Secret", "flat/kustomization.yaml:2: pin")
 	expect(t, i.at("oslo"), "refused")
+
+	i = newImporting(t, tillOrigin(t), texts{
+		"clusters/oslo/apps.yaml": fluxSync("shop", "path: shop"), "shop/s.yaml": tillSource,
+		"shop/kustomization.yaml": "resources: [m.yaml, r.yaml, s.yaml]\npatches:\n- target: {kind: Secret}\n  patch: |\n" +
+			"    - {op: add, path: /stringData/c, value: hunter2}\n    - {op: add, path: /data, value: {d: " + encoded + "}}\n",
+		"shop/m.yaml": "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData:\n  # b: hunter2\n  b: new # hunter2\n  # c: hunter2\n---\n" +
+			strings.Replace(cityDeployment, "name: a,", "name: a, args: [--password=hunter2, --token-file=keep], env: [{name: MYSQL_PWD, value: hunter2}],", 1),
+		"shop/r.yaml": tillRelease + "values: {jdbc: 'pg://db?user=a&password=hunter2', passwords: [hunter2], secret: {data: {a: hunter2}}, " +
+			"secretAccessKey: /hunter2K7MDENG/bPxRfiCYzzzzzzzzzz}",
+	})
+	expect(t, i.run(), "!hunter2", "!"+encoded, "!withheld", "--token-file=keep", "/stringData/c is left empty")
 }
 
 func FuzzImport(f *testing.F) {

@@ -50,7 +50,9 @@ func (w *work) readMarks(v *variant) {
 			w.reportMark(v, o, ignoredHook(v, h))
 		}
 	}
-	w.warnOfWaves(v)
+	for _, f := range orderFindings(v) {
+		w.warnOf(f)
+	}
 }
 
 func (w *work) honour(v *variant, o *object, h marks.Honoured) {
@@ -98,20 +100,26 @@ func ignoredHook(v *variant, h *marks.Hook) marks.Ignored {
 	return i
 }
 
-// warnOfWaves is silent about an app whose objects are all in one wave, because nothing is ordered then.
-func (w *work) warnOfWaves(v *variant) {
-	waves := map[int]bool{}
-	var first *object
-	for _, o := range v.objects {
+// orderFindings names the sync waves that order nothing at a site. One wave for all objects orders nothing anyway.
+func orderFindings(v *variant) (findings repo.Findings) {
+	waveOf := func(o *object) int {
 		wave, _ := strconv.Atoi(o.annotation(marks.SyncWave)) // Argo CD takes 0 too
-		waves[wave] = true
-		if wave != 0 && first == nil {
-			first = o
-		}
+		return wave
 	}
-	if len(waves) > 1 {
-		w.warnOf(first.finding(markPath(marks.Mark{Key: marks.SyncWave}),
-			"has no effect: sites apply an app's objects together, in the order of their kinds",
+	at := markPath(marks.Mark{Key: marks.SyncWave})
+	marked := slices.IndexFunc(v.objects, func(o *object) bool { return waveOf(o) != 0 })
+	if marked >= 0 && slices.ContainsFunc(v.objects, func(o *object) bool { return waveOf(o) != waveOf(v.objects[marked]) }) {
+		findings = append(findings, v.objects[marked].finding(at,
+			"sync waves have no effect: sites apply an app's objects together, in the order of their kinds",
 			"move what must be healthy first into an app of its own, and name that app in dependsOn; or remove the annotations"))
 	}
+	for _, h := range v.hooks {
+		later := slices.IndexFunc(v.objects, func(o *object) bool { return waveOf(o) > waveOf(h.object) })
+		if marks.IsSyncHook(h.data) && later >= 0 {
+			findings = append(findings, h.finding(at,
+				fmt.Sprintf("the Sync hook %s runs after %s %s, and not before", h.id().Name, v.objects[later].kind(), v.objects[later].id().Name),
+				"make the hook a PreSync hook, and what its pod reads a PreSync hook of an earlier wave"))
+		}
+	}
+	return findings
 }

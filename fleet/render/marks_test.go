@@ -49,6 +49,9 @@ func TestMarksOfOtherTools(t *testing.T) {
 		"Helm's wins in charts": {chartRepo("", markedJob("name: migrate", "helm.sh/hook: pre-upgrade, "+argo+"hook: PostDelete")), `"events":["pre-upgrade"]|!warning`},
 		"one wave":              {rawRepo("", markedMap(argo+"sync-wave: '2'")), "accepted|!warning"},
 		"two waves":             {rawRepo("", markedMap(argo+"sync-wave: '2'")+markedJob("name: a", "")), "accepted|sync-wave|dependsOn"},
+		"Sync before PostSync": {rawRepo("runHooks: true", markedMap(argo+"sync-wave: '1'")+
+			markedJob("name: smoke", argo+"hook: PostSync, "+argo+"sync-wave: '-5'")+markedJob("name: migrate", argo+"hook: Sync")),
+			`accepted|"hooks":[{"events":["post-install","post-upgrade"],"weight":-1000000|the Sync hook migrate runs after|PreSync`},
 		"hooks that run": {rawRepo("runHooks: true", markedMap(argo+"hook: Skip")+cleanUp+
 			markedJob("generateName: migrate-", argo+"hook: PreSync, "+argo+"sync-wave: '-1', "+argo+"hook-delete-policy: HookSucceeded")),
 			`"objects":[],"hooks":[{"events":["pre-install","pre-upgrade"],"weight":-1,"delete":["hook-succeeded"]|"events":["post-delete"]|!keys|!warning`},

@@ -88,6 +88,25 @@ func readLayer(fleet *repo.Fleet, app *repo.App, source repo.Values) (valuesLaye
 	return layer, nil
 }
 
+// warnOfHiddenValues names an encrypted value that a later layer leaves empty, as an import does.
+func (w *work) warnOfHiddenValues(v *variant) {
+	if v.app.Engine != repo.Helm {
+		return
+	}
+	layers, _ := readValues(w.fleet, v) // the build has reported the findings
+	for i, l := range layers {
+		for _, at := range secrets.Places(secrets.EncryptedValues(l.json)) {
+			for _, later := range layers[i+1:] {
+				parent, _ := dryrun.At(later.tree(), at[:len(at)-1]).(helmchart.Values)
+				value, given := parent[at[len(at)-1]]
+				if given && (value == nil || value == "") {
+					w.warnOf(later.finding(at, "is empty, and hides the encrypted value in "+l.file, "remove the key"))
+				}
+			}
+		}
+	}
+}
+
 // previewChart renders a chart. Encrypted values are placeholders, so that neither the bundle nor the plan depends on a
 // secret, and a laptop without the hub's key gets the same digests.
 func (r *Renderer) previewChart(ctx context.Context, v *variant, request helmchart.Request, layers []valuesLayer) (*helmchart.Preview, repo.Findings) {

@@ -299,7 +299,7 @@ var versionPattern = regexp.MustCompile(`^1\.\d{1,3}$`)
 
 func (l *loader) readFleet() {
 	if l.layout.fleetFile == "" {
-		l.add(FleetFile, 0, "", "there is no fleet.yaml at the root", "write one with the line `fleet: 1`; for a team's repository, use --team")
+		l.add(FleetFile, 0, "", "there is no fleet.yaml at the root", "write one with the line `fleet: 1`; for a team's repository, use --team; for a fleet in a directory, set spec.path of the Source")
 		return
 	}
 	v, ok := l.single(l.layout.fleetFile)

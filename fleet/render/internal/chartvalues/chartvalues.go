@@ -88,6 +88,17 @@ type Trial struct {
 func (t Trial) Needed(values manifest.Values) []string {
 	names := slices.Sorted(maps.Keys(values))
 	want, err := t.Render(values, false)
+	if err != nil || len(want.Problems) > 0 {
+		simpler := maps.Clone(values)
+		for name, value := range values {
+			if text, isText := value.(string); isText {
+				simpler[name] = harmless.Replace(text)
+			}
+		}
+		if !maps.Equal(simpler, values) {
+			return t.Needed(simpler)
+		}
+	}
 	if err != nil { // the chart may ask for a form that only the real value has
 		return names
 	}

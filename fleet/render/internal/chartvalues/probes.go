@@ -10,14 +10,14 @@ import (
 // Probes replaces a site's value with one that the chart's templates cannot tell from it. Thousands of shop names thus
 // need a few trial renderings.
 type Probes struct {
-	literals map[string]bool // quoted texts and keys, with which a template may compare a value
-	parts    [][2]string     // the function and the text of each hasPrefix, hasSuffix and contains
+	literals map[string]bool // quoted texts and keys in lower case, with which a template may compare a value
+	parts    [][2]string     // the function and the text of each search in a value
 	numbers  []int64         // sorted
 }
 
 var (
 	literal    = regexp.MustCompile(`"([^"\n]{1,100})"|([\w./-]+):`)
-	partOfText = regexp.MustCompile(`\b(hasPrefix|hasSuffix|contains) "([^"\n]{1,100})"`)
+	partOfText = regexp.MustCompile(`\b(hasPrefix|trimPrefix|hasSuffix|trimSuffix|contains|replace|split|splitList) "([^"\n]{1,100})"`)
 	number     = regexp.MustCompile(`\b[0-9]{1,5}\b`)
 )
 
@@ -25,7 +25,7 @@ var (
 func NewProbes(source string) *Probes {
 	p := &Probes{literals: map[string]bool{}, numbers: []int64{0}}
 	for _, m := range literal.FindAllStringSubmatch(source, -1) {
-		p.literals[m[1]+m[2]] = true
+		p.literals[strings.ToLower(m[1]+m[2])] = true
 	}
 	for _, m := range partOfText.FindAllStringSubmatch(source, -1) {
 		if part := [2]string{m[1], m[2]}; !slices.Contains(p.parts, part) {
@@ -55,11 +55,34 @@ func (p *Probes) For(value any) any {
 	return value
 }
 
-// text keeps what functions such as lower, replace and hasPrefix react to. The probe is otherwise harmless to YAML, so
-// that a chart which prints a value without quotes stays on the fast path, where any text is safe.
+// These parts of a probe make toYaml and toJson quote or escape it.
+const (
+	needsQuotes = ": x"
+	needsEscape = `"x`
+)
+
+// harmless takes those parts out again, for a chart that prints a value into its YAML as it is. Such a chart stays on
+// the fast path, where any text is safe.
+var harmless = strings.NewReplacer(needsQuotes, "", needsEscape, "")
+
+var (
+	digit = regexp.MustCompile(`[0-9]`)
+	// notText matches what YAML reads as a number, a date, a boolean or null.
+	notText = regexp.MustCompile(`(?i)^([+-]?[0-9.][0-9_.:e+-]*|0x[0-9a-f]+|y|n|yes|no|on|off|true|false|null|~)$`)
+	// notPlain matches the other texts that YAML writes in quotes.
+	notPlain = regexp.MustCompile(`^[\s!"#%&'*,>@\[\]\x60{|}]|^[?-](\s|$)|:(\s|$)|\s#|\s$`)
+)
+
+// text keeps what functions such as lower, replace, hasPrefix, trunc and toYaml react to.
 func (p *Probes) text(value string) string {
-	if value == "" || p.literals[value] {
+	if value == "" || p.literals[strings.ToLower(value)] {
 		return value
+	}
+	if notText.MatchString(value) {
+		if slices.ContainsFunc(p.parts, func(part [2]string) bool { return digit.MatchString(part[1]) && strings.Contains(value, part[1]) }) {
+			return value
+		}
+		return digit.ReplaceAllString(value, "1")
 	}
 	prefix, middle, suffix := "", "probe", ""
 	if value != strings.ToLower(value) {
@@ -70,15 +93,27 @@ func (p *Probes) text(value string) string {
 			middle += separator + "x"
 		}
 	}
+	if notPlain.MatchString(value) {
+		middle += needsQuotes
+	}
+	if strings.ContainsAny(value, `"\`) {
+		middle += needsEscape
+	}
 	for _, part := range p.parts {
 		switch function, text := part[0], part[1]; {
-		case function == "hasPrefix" && strings.HasPrefix(value, text) && len(text) > len(prefix):
-			prefix = text
-		case function == "hasSuffix" && strings.HasSuffix(value, text) && len(text) > len(suffix):
-			suffix = text
-		case function == "contains" && strings.Contains(value, text) && !strings.Contains(middle, text):
+		case strings.HasSuffix(function, "Prefix"):
+			if strings.HasPrefix(value, text) && len(text) > len(prefix) {
+				prefix = text
+			}
+		case strings.HasSuffix(function, "Suffix"):
+			if strings.HasSuffix(value, text) && len(text) > len(suffix) {
+				suffix = text
+			}
+		case strings.Contains(value, text) && !strings.Contains(middle, text):
 			middle += text + "x"
 		}
 	}
-	return prefix + middle + suffix
+	// A probe that is not shorter than the value is cut wherever the value is. Steps of eight keep the probes few.
+	missing := (len(value)+7)/8*8 - len(prefix+middle+suffix)
+	return prefix + middle + strings.Repeat("x", max(missing, 0)) + suffix
 }

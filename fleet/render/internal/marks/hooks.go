@@ -33,6 +33,14 @@ var policiesByName = map[string]wire.HookDeletePolicy{
 	"beforehookcreation": wire.BeforeHookCreation, "hooksucceeded": wire.HookSucceeded, "hookfailed": wire.HookFailed,
 }
 
+// syncWeight puts Sync hooks before the PostSync hooks of any wave, with which they share their events.
+const syncWeight = -1_000_000
+
+// IsSyncHook reports whether Argo CD runs an object only beside the apply.
+func IsSyncHook(object wire.Manifest) bool {
+	return valueOf(object, wire.HookAnnotation) == "" && strings.EqualFold(valueOf(object, argoHook), "Sync")
+}
+
 // Hook is an object that is annotated as a hook of Argo CD or Helm.
 type Hook struct {
 	Mark
@@ -57,6 +65,9 @@ func HookOf(object wire.Manifest) *Hook {
 	slices.Sort(h.Spec.Events)
 	h.Spec.Events = slices.Compact(h.Spec.Events)
 	h.Spec.Weight, _ = strconv.Atoi(cmp.Or(valueOf(object, key+"-weight"), valueOf(object, SyncWave))) // both tools take 0
+	if IsSyncHook(object) {
+		h.Spec.Weight += syncWeight
+	}
 	for _, name := range listAt(object, key+"-delete-policy") {
 		if policy := policiesByName[strings.ToLower(strings.ReplaceAll(name, "-", ""))]; policy != "" {
 			h.Spec.Delete = append(h.Spec.Delete, policy)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -179,8 +180,14 @@ func (o *fluxObject) helmRelease(a *app) {
 	}
 }
 
+var largeInteger = regexp.MustCompile(`^-?[1-9][0-9]{6,}$`)
+
 // setValue does what `helm --set` does, or with asText `--set-string`.
 func (t *translation) setValue(a *app, at, value string, asText bool) {
+	if !asText && largeInteger.MatchString(value) {
+		t.note("%s is text now, because Helm prints a number of seven digits from a values file with an exponent", at)
+		asText = true
+	}
 	set := strvals.ParseInto
 	if asText {
 		set = strvals.ParseIntoString

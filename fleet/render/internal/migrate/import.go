@@ -62,6 +62,7 @@ type Rendered struct {
 	Unknown []string                 // the custom kinds that no app defines, as group/version/Kind
 	// Replaced are the generated fields of Secrets that the chart would not take from a running cluster.
 	Replaced []string
+	Order    []string // how sites order the objects differently
 }
 
 // Result is the new repository, and what is left to do in it.

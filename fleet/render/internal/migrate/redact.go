@@ -21,11 +21,13 @@ type redactor struct {
 	withheld    []task          // by the number of the marker
 	secretFiles map[string]bool // that a secretGenerator reads
 	file        string          // that is being redacted
+	inSecret    bool            // the patch that is being redacted has a Secret as its target
 }
 
 var (
 	withheldValue = regexp.MustCompile(`withheld([0-9]{6})ab`) // valid as base64
 	password      = regexp.MustCompile(`(://[^/@:\s]*:)([^/@\s${}<>%]+)@`)
+	parameter     = regexp.MustCompile(`((?:(?:^|\s)-[-D]?|[?&;])([\w.-]+)=)([^\s"'$\x60{}<>%&;\\]+)`) // of a command or a URL
 	privateKey    = regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|$)`)
 	assignment    = regexp.MustCompile(`^(\s*(?:export\s+|-\s+)?["']?([\w.-]+)["']?\s*[:=]\s*["']?)([^\s"'${%<!@(\x60\[|>&*#][^\s"'(]*?)(["']?[,;]?\s*(?:\s#.*)?)$`)
 )
@@ -121,6 +123,13 @@ func (r *redactor) lines(text string, first int, isSecret func(key, value string
 }
 
 func (r *redactor) logins(text string, line int, try Remedy) string {
+	text = parameter.ReplaceAllStringFunc(text, func(setting string) string {
+		m := parameter.FindStringSubmatch(setting)
+		if !r.IsSecret(m[2], m[3]) || withheldValue.MatchString(m[3]) || strings.HasPrefix(m[3], "ENC[") {
+			return setting
+		}
+		return m[1] + r.marker(line, m[2], try)
+	})
 	return password.ReplaceAllStringFunc(text, func(login string) string {
 		return password.FindStringSubmatch(login)[1] + r.marker(line, "the password in a URL", try) + "@"
 	})
@@ -159,7 +168,7 @@ func (r *redactor) document(root *yaml.Node, offset int) {
 	case isKustomizationFile(r.file) && offset == 0 && nodeAt(root, "spec") == nil:
 		r.generators(root)
 		r.walk(root, "", scope{offset, true, false, SecretValue})
-	case kind == "ConfigMap":
+	case kind == "ConfigMap", root.Kind == yaml.SequenceNode && offset > 0: // the latter is a JSON patch
 		r.walk(root, "", scope{offset, true, false, SecretElsewhere})
 	case kind == "", kindOf(Tree{"apiVersion": scalarAt(root, "apiVersion"), "kind": kind}) != "":
 		r.walk(root, "", scope{offset, true, false, SecretValue})
@@ -186,28 +195,57 @@ func (r *redactor) generators(k *yaml.Node) {
 }
 
 func (r *redactor) walk(n *yaml.Node, key string, s scope) {
+	if n == nil {
+		return
+	}
+	if s.all { // an old value may be commented out
+		n.HeadComment, n.LineComment, n.FootComment = "", "", ""
+	}
 	switch {
-	case n == nil:
 	case n.Kind == yaml.SequenceNode:
+		// Other keys do not count for their items: a list of claims or scopes may have a key such as id_token.
+		if strings.HasSuffix(strings.ToLower(key), "passwords") {
+			key = key[:len(key)-1]
+		} else if !s.all {
+			key = ""
+		}
 		for _, item := range n.Content {
-			r.walk(item, pick(s.all, key), s) // a list of claims or scopes may have a key such as id_token
+			r.walk(item, key, s)
 		}
 	case n.Kind == yaml.MappingNode:
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			name, value := n.Content[i].Value, n.Content[i+1]
-			// An environment variable, a parameter or a JSON patch has its name beside the value.
-			label := scalarAt(n, "name") + scalarAt(n, "path")
-			isSecret := r.IsSecretEnv(label, value.Value) || (s.byKey && r.IsSecret(path.Base(label), value.Value))
-			if name == "value" && value.Kind == yaml.ScalarNode && isSecret {
-				r.blank(value, label, s)
-			} else if s.all || name != "secretKey" || nodeAt(n, "secretName") == nil { // that pair refers to a Secret
-				r.walk(value, name, s)
-			}
-		}
+		r.mapping(n, key, s)
 	case n.Kind == yaml.AliasNode && (s.all || s.byKey) && n.Alias.Kind == yaml.ScalarNode:
 		r.walk(n.Alias, key, s)
 	case n.Kind == yaml.ScalarNode && slices.Contains([]string{"!!str", "!!int", "!!binary"}, n.Tag): // a program resolves other tags
 		r.scalar(n, key, s)
+	}
+}
+
+func (r *redactor) mapping(n *yaml.Node, key string, s scope) {
+	if scalarAt(n, "target", "kind") == "Secret" {
+		r.inSecret = true
+		defer func() { r.inSecret = false }()
+	}
+	// An environment variable, a parameter or a JSON patch has its name beside the value.
+	label := scalarAt(n, "name") + scalarAt(n, "path")
+	patchesData := strings.HasPrefix(label, "/stringData") || (r.inSecret && strings.HasPrefix(label, "/data"))
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		name, value := n.Content[i], n.Content[i+1]
+		if s.all {
+			name.HeadComment, name.LineComment, name.FootComment = "", "", ""
+		}
+		isSecret := r.IsSecretEnv(label, value.Value) || (s.byKey && r.IsSecret(path.Base(label), value.Value))
+		chartSecret := s.byKey && (name.Value == "stringData" || (name.Value == "data" && strings.EqualFold(key, "secret")))
+		switch {
+		case name.Value == "value" && patchesData:
+			r.walk(value, label, scope{s.offset, true, true, SecretElsewhere})
+		case name.Value == "value" && value.Kind == yaml.ScalarNode && isSecret:
+			r.blank(value, label, s)
+		case chartSecret:
+			r.walk(value, name.Value, scope{s.offset, true, true, s.try})
+		case s.all || name.Value != "secretKey" || nodeAt(n, "secretName") == nil: // that pair refers to a Secret
+			r.walk(value, name.Value, s)
+		}
 	}
 }
 

@@ -131,6 +131,9 @@ func completeApps(apps []*newApp, outcome Outcome) {
 				u.app.APIVersions = rendered.Unknown
 				u.note("sites must have the CustomResourceDefinitions of the kinds under apiVersions, which no app that could be rendered defines")
 			}
+			for _, text := range rendered.Order {
+				u.note("%s", text)
+			}
 			if len(rendered.Replaced) > 0 {
 				u.note("the chart generates %s; before you adopt a running cluster, put the present values into an encrypted values file, "+
 					"or the takeover replaces them", prose.List(rendered.Replaced))
