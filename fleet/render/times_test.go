@@ -33,3 +33,19 @@ func TestFixedTimeZonesGetAWarning(t *testing.T) {
 		expect(t, outcome(t, &render.Renderer{}, files, render.Index{}), "accepted", want)
 	}
 }
+
+func TestACronJobWithoutATimeZone(t *testing.T) {
+	for _, row := range [][3]string{
+		{"schedule: '0 3 * * *'", "America/Chicago", "timeZone: ${timezone}"},
+		{"schedule: '@daily'", "America/Chicago", "timeZone: ${timezone}"},
+		{"schedule: '0 3 * * *', timeZone: '${timezone}'", "America/Chicago", "!warning"},
+		{"schedule: '0 3 * * *', timeZone: UTC", "America/Chicago", "!warning"},
+		{"schedule: '*/5 * * * *'", "America/Chicago", "!warning"},
+		{"schedule: '0 3 * * *'", "UTC", "!warning"},
+	} {
+		job := `{apiVersion: batch/v1, kind: CronJob, metadata: {name: close}, spec: {` + row[0] + `,
+  jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: "c:1"}]}}}}}}`
+		files := rawRepo("", job, "sites/s.yaml", "site: a\n---\nsite: oslo\ntimeZone: "+row[1])
+		expect(t, outcome(t, &render.Renderer{}, files, render.Index{}), "accepted", row[2])
+	}
+}

@@ -23,7 +23,7 @@ spec:
       labels: {app: ledger}
     spec:
       priorityClassName: trade
-      securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
+      securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: ledger
           image: registry.atoll.test/hello:1
