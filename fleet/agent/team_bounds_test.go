@@ -151,6 +151,8 @@ func TestTeamBounds(t *testing.T) {
 		{deployment, podsWith("", "", "resourceClaims: [{name: a, resourceClaimName: a}],"), "spec.template.spec.resourceClaims", "device"},
 		{deployment, strings.Replace(podsWith("", "", ""), "name: main,", "name: main, resources: {limits: {deviceclass.resource.kubernetes.io/scanner: 1}},", 1),
 			"spec.template.spec.containers.0.resources.limits.deviceclass.resource.kubernetes.io/scanner", "device"},
+		{deployment, strings.Replace(podsWith("", "", ""), "name: main,", "name: main, resources: {requests: {deviceclass.resource.kubernetes.io/scanner: 1}},", 1),
+			"spec.template.spec.containers.0.resources.requests.deviceclass.resource.kubernetes.io/scanner", "device"},
 		{deployment, podsWith("", "", "volumes: [{name: a, csi: {driver: a.example}}],"), "spec.template.spec.volumes.0.csi", "not available to teams"},
 		{deployment, podsWith("", "", "volumes: [{name: a, ephemeral: {volumeClaimTemplate: {spec: {"+claimSpec+"}}}}],"),
 			"spec.template.spec.volumes.0.ephemeral", "not available to teams"},

@@ -101,8 +101,10 @@ func podRules() []rule {
 			text: "would delay a node's drain by more than an hour", try: "set at most 3600"},
 	}
 	for _, list := range []string{"containers", "initContainers"} {
-		rules = append(rules, rule{path: "pod.spec." + list + ".*.resources.limits", keys: `deviceclass\.resource\.kubernetes\.io/.*`,
-			text: "asks for a device, which " + notForTeams, try: askPlatform})
+		for _, amounts := range []string{"limits", "requests"} { // Kubernetes accepts a request alone for this resource
+			rules = append(rules, rule{path: "pod.spec." + list + ".*.resources." + amounts, keys: `deviceclass\.resource\.kubernetes\.io/.*`,
+				text: "asks for a device, which " + notForTeams, try: askPlatform})
+		}
 	}
 	for i := range rules {
 		rules[i].kinds, rules[i].kept = podKinds, true
