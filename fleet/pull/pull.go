@@ -196,7 +196,7 @@ func (p *Puller) loop(ctx context.Context, name string, r *running) {
 func (p *Puller) report(name string, s Status, failures int) {
 	switch {
 	case s.Err != nil && failures == 1:
-		p.cfg.Log.Warn("source failed", "source", name, "err", s.Err)
+		p.cfg.Log.Warn("source failed", "source", name, "err", WithoutCredentials(s.Err.Error()))
 	case s.Changed:
 		p.cfg.Log.Info("source has a new commit", "source", name, "commit", s.Commit)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/pull"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -54,11 +55,11 @@ func (s *Sources) writeRefused(ctx context.Context, source *api.Source, refused 
 	}
 }
 
-// describeFailure fits an error and its remedy into a status.
+// describeFailure fits an error and its remedy into a status, which viewers and alerts show.
 func describeFailure(err error) string {
-	text := prose.Truncate(err.Error(), 2000)
+	text := prose.Truncate(pull.WithoutCredentials(err.Error()), 2000)
 	if try := remedy.Of(err); try != "" {
-		text += "; try: " + try
+		text += "; try: " + pull.WithoutCredentials(try)
 	}
 	return text
 }

@@ -3,7 +3,6 @@ package ui
 import (
 	"context"
 	"fmt"
-	"regexp"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -12,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/dashboard"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
+	"github.com/atollhq/atoll/fleet/pull"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -58,25 +58,19 @@ func teamSources(ctx context.Context, client dynamic.Interface, teams []string) 
 	return sources, nil
 }
 
-// urlInText separates a URL's login and query, either of which may hold a token, from the rest. Package url would not
-// do, because the URL may be invalid or part of a message.
-var urlInText = regexp.MustCompile(`(?i)(https?://)(?:[^\s?"]*@)?([^\s?"]*)(?:\?[^\s"]*)?`)
-
-func withoutCredentials(text string) string { return urlInText.ReplaceAllString(text, "$1$2") }
-
 func sourceView(s *api.Source) dashboard.Source {
 	spec, st := &s.Spec, &s.Status
 	out := dashboard.Source{
-		Name: s.Name, Type: spec.Type, URL: withoutCredentials(spec.URL), Branch: spec.Branch, Path: spec.Path,
+		Name: s.Name, Type: spec.Type, URL: pull.WithoutCredentials(spec.URL), Branch: spec.Branch, Path: spec.Path,
 		Webhook: spec.WebhookSecretRef != "", Verified: spec.Verify != nil, Suspended: spec.Suspend,
-		State: st.State, Message: withoutCredentials(st.Message), Commit: st.Commit, Release: st.Release,
+		State: st.State, Message: pull.WithoutCredentials(st.Message), Commit: st.Commit, Release: st.Release,
 		SignedBy: st.SignedBy, FetchedAt: timeView(st.FetchedAt),
 	}
 	if spec.Interval != nil && spec.Interval.Duration > 0 {
 		out.Interval = dashboard.Span(spec.Interval.Duration)
 	}
 	if st.Refused != nil {
-		out.RefusedCommit, out.RefusedReason = st.Refused.Commit, withoutCredentials(st.Refused.Reason)
+		out.RefusedCommit, out.RefusedReason = st.Refused.Commit, pull.WithoutCredentials(st.Refused.Reason)
 	}
 	return out
 }
