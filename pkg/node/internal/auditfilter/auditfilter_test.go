@@ -143,9 +143,10 @@ func TestAnotherPolicyFileDecidesAlone(t *testing.T) {
 func TestValuesAndLongTextsAreRemoved(t *testing.T) {
 	s, long := start(t, "built-in"), strings.Repeat("x", 100_000)
 	s.serve(call{method: "PATCH", path: secret, user: "ann", code: 422, message: `Invalid value: {"pin":"hunter2"}`})
+	s.serve(call{method: "PATCH", path: pods + "/till", user: "ann", code: 422, message: `Invalid value: {"pin":"hunter2"}`})
 	s.serve(call{path: pods + "/" + long, user: "ann", code: 403, message: long, forwardedFor: strings.Repeat("192.0.2.7,", 5000)})
 	log := s.stop()
-	if strings.Contains(log, "hunter2") || len(log) > 5000 || strings.Count(log, `"ann"`) != 2 {
+	if strings.Contains(log, "hunter2") || len(log) > 5000 || strings.Count(log, `"ann"`) != 3 {
 		t.Errorf("%.6000s", log)
 	}
 }

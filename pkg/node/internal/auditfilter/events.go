@@ -98,11 +98,14 @@ func sanitized(original *auditapi.Event, refused bool) *auditapi.Event {
 		texts = append(texts, &o.APIGroup, &o.APIVersion, &o.Resource, &o.Subresource, &o.Namespace, &o.Name)
 	}
 	if status := e.ResponseStatus; status != nil {
-		if refused || isAboutSecrets(e) || len(status.Message) > limitBytes {
+		// The error for an invalid patch quotes the whole patched object. A denial keeps its reason.
+		denied := status.Code == http.StatusUnauthorized || status.Code == http.StatusForbidden
+		mayQuote := isAboutSecrets(e) || (e.Level == auditapi.LevelMetadata && !denied)
+		if refused || mayQuote || len(status.Message) > limitBytes {
 			status.Details = nil // the details repeat the message
 		}
-		if isAboutSecrets(e) {
-			status.Message = "" // the error for an invalid patch quotes the whole patched object
+		if mayQuote {
+			status.Message = ""
 		}
 		texts = append(texts, &status.Message)
 	}
