@@ -138,6 +138,7 @@ func (ca *Authority) Current(certPEM []byte, s Subject, now time.Time) bool {
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil || now.Before(cert.NotBefore) || now.Add(renewBefore).After(cert.NotAfter) ||
 		(s.Host != "" && !slices.Contains(cert.DNSNames, s.Host)) ||
+		(s.Name.CommonName != "" && cert.Subject.CommonName != s.Name.CommonName) ||
 		!bytes.Equal(cert.RawIssuer, ca.cert.RawSubject) || cert.CheckSignatureFrom(ca.cert) != nil {
 		return false
 	}

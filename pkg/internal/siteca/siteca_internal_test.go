@@ -3,6 +3,7 @@ package siteca
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"net/netip"
 	"strings"
 	"testing"
@@ -27,6 +28,7 @@ func TestRenewal(t *testing.T) {
 		"issued by a clock that ran ahead":  {ca, one, -100 * day, false},
 		"the CA was replaced":               {other, one, 0, false},
 		"a node has a new address":          {ca, Subject{Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}, 0, false},
+		"an older release gave it no name":  {ca, Subject{Name: pkix.Name{CommonName: "atoll ingress"}}, 0, false},
 		"an address is unknown for a while": {ca, Subject{}, 0, true},
 	} {
 		if got := row.ca.Current(cert, row.subject, now.Add(row.after)); got != row.current {

@@ -72,7 +72,8 @@ func (s *Store) issue(ctx context.Context, siteCA *siteca.Authority, stored map[
 			continue
 		case intermediate == nil:
 		case within(host, appcert.Zone(intermediate.Site)):
-			ca, want.Name.Organization = intermediate, []string{intermediate.Site}
+			// Apple's verifier wants a subject that is longer than the one which the intermediate permits.
+			ca, want.Name = intermediate, pkix.Name{Organization: []string{intermediate.Site}, CommonName: "atoll ingress"}
 		default:
 			problems = append(problems, remedy.Wrap(fmt.Errorf("the Ingress host %s is another site's name, so its "+
 				"certificate is from the site CA", host), "use a host below %s", appcert.Zone(intermediate.Site)))
