@@ -1,16 +1,13 @@
 package fleet_test
 
 import (
-	"context"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -131,34 +128,6 @@ func (c *foreignCluster) awaitWorkloads() {
 		}
 		return nil
 	})
-}
-
-// watchFromLAN requests ports ten times a second until the returned function is called, which fails the test if any
-// request has failed.
-func (c *foreignCluster) watchFromLAN(during string, ports ...int) (stop func()) {
-	ctx, cancel := context.WithCancel(c.t.Context())
-	var wg sync.WaitGroup
-	answered, failures := 0, map[string]int{}
-	wg.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			for _, port := range ports {
-				if _, err := fetchFromLAN(ctx, fmt.Sprintf("http://%s:%d/", c.node.Address(), port)); err == nil {
-					answered++
-				} else if ctx.Err() == nil {
-					failures[err.Error()]++
-				}
-			}
-		}
-	})
-	return func() {
-		c.t.Helper()
-		cancel()
-		wg.Wait()
-		c.t.Logf("during %s, %d requests from the LAN were answered", during, answered)
-		if answered == 0 || len(failures) > 0 {
-			c.t.Errorf("during %s, requests failed: %v", during, slices.Collect(maps.Keys(failures)))
-		}
-	}
 }
 
 // agentMemory returns fields of the agent's /proc/PID/status in MiB.

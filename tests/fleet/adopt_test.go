@@ -94,7 +94,7 @@ func TestAdopt(t *testing.T) {
 
 	c.answers(adoptedTillPort, "/env?name=VERSION", "1")
 	c.answers(adoptedJournalPort, "/env?name=VERSION", "1")
-	before, stop := c.containers(), c.watchFromLAN("the adoption", adoptedTillPort, adoptedJournalPort)
+	before, stop := c.containers(), watchFromLAN(c.t, c.node, "the adoption", adoptedTillPort, adoptedJournalPort)
 	c.expect(c.fleet(1, "adopt", "--label", "region=south", reconciledName), "cannot pull the agent's image", "trust the hub's CA")
 	ca, err := os.ReadFile(h.caFile())
 	noError(t, err)
@@ -137,7 +137,7 @@ func TestAdopt(t *testing.T) {
 	c.checkMemory()
 
 	// A bad release is rolled back with the uplink cut, by a new pod that has only the state in Secrets.
-	stop = c.watchFromLAN("a failed release", adoptedTillPort, adoptedJournalPort)
+	stop = watchFromLAN(c.t, c.node, "a failed release", adoptedTillPort, adoptedJournalPort)
 	c.push("bad", map[string]string{"apps/till/objects.yaml": adoptedTill(version("3") + `, {name: UNHEALTHY, value: "1"}`)})
 	deployed := func(v string) {
 		c.kubectl("wait", "--timeout=3m", "--for=jsonpath={.spec.template.spec.containers[0].env[0].value}="+v, "deployment/till")
@@ -154,7 +154,7 @@ func TestAdopt(t *testing.T) {
 	c.answers(adoptedTillPort, "/env?name=VERSION", "2")
 
 	c.awaitWorkloads()
-	before, stop = c.containers(), c.watchFromLAN("new settings and leaving", adoptedTillPort, adoptedJournalPort)
+	before, stop = c.containers(), watchFromLAN(c.t, c.node, "new settings and leaving", adoptedTillPort, adoptedJournalPort)
 	c.changeSettings()
 	c.expect(c.fleet(2, "leave", reconciledName), "add --yes")
 	c.expect(c.fleet(1, "leave", "--yes", "store-2"), "this cluster is site store-1")

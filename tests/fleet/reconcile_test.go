@@ -3,10 +3,13 @@ package fleet_test
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,6 +26,34 @@ func fetchFromLAN(ctx context.Context, url string) (string, error) {
 	}
 	body, err := checktest.Body((&http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}).Do(request))
 	return strings.TrimSpace(body), err
+}
+
+// watchFromLAN requests ports ten times a second until the returned function is called, which fails the test if any
+// request has failed.
+func watchFromLAN(t *testing.T, node *lab.Node, during string, ports ...int) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	answered, failures := 0, map[string]int{}
+	wg.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			for _, port := range ports {
+				if _, err := fetchFromLAN(ctx, fmt.Sprintf("http://%s:%d/", node.Address(), port)); err == nil {
+					answered++
+				} else if ctx.Err() == nil {
+					failures[err.Error()]++
+				}
+			}
+		}
+	})
+	return func() {
+		t.Helper()
+		cancel()
+		wg.Wait()
+		t.Logf("during %s, %d requests from the LAN were answered", during, answered)
+		if answered == 0 || len(failures) > 0 {
+			t.Errorf("during %s, requests failed: %v", during, slices.Collect(maps.Keys(failures)))
+		}
+	}
 }
 
 // servedApp is one replica of the test image behind a LoadBalancer Service. The string fields hold YAML flow keys.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
@@ -139,6 +140,9 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		return st, 0, err
 	}
 	v.Text = s.succession.explain(v.Text)
+	if s.held && !back && strings.Contains(v.Text, "no node takes its pods") { // what the guard keeps may be in the way
+		v.Text = message.Join(v.Text, "the old objects still run, because the release "+s.note)
+	}
 	st.State, st.Text = v.State, v.Text
 	if err := w.notePostponed(ctx, key, s, &st); err != nil {
 		return st, 0, err
