@@ -259,6 +259,15 @@ func TestImportWritesNoSecret(t *testing.T) {
 	expect(t, i.run(), "!hunter2", "!"+encoded, "!withheld", "--token-file=keep", "/stringData/c is left empty")
 }
 
+func TestImportLeavesOutWhatIsTurnedOff(t *testing.T) {
+	i := newImporting(t, tillOrigin(t), texts{
+		"flux/apps.yaml": fluxSync("apps", "path: apps"), "apps/kustomization.yaml": "resources:\n- menu/ks.yaml\n# - old/ks.yaml\n",
+		"apps/menu/ks.yaml": fluxSync("menu", "path: apps/menu/app"), "apps/menu/app/m.yaml": mapWith("menu", ""),
+		"apps/old/ks.yaml": fluxSync("old", "path: apps/old/app"), "apps/old/app/m.yaml": mapWith("retired", ""),
+	})
+	expect(t, i.run(), "apps/menu/app.yaml", "!retired", "left out: apps/old/ks.yaml")
+}
+
 func FuzzImport(f *testing.F) {
 	f.Add(fluxSync("shop", "path: shop, postBuild: {substitute: {A: b}}, patches: [{patch: x}]"), mapWith("a", "b: '${A:=c}'"))
 	f.Add(argoObject("ApplicationSet", "a", "goTemplate: true, generators: [{list: {elements: [{a: b}]}}], template: {spec: {source: {path: shop}}}"), cityDeployment)

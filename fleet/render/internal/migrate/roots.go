@@ -83,7 +83,16 @@ func (im *importer) findPaths(ofBundles map[string]bool) (paths []Path) {
 		}
 		paths, reached = append(paths, Path{Dir: dir}), append(reached, files)
 	}
-	return paths
+	// A directory that the kustomization above it does not list has been turned off, usually by a comment.
+	var active []Path
+	for i, p := range paths {
+		above := kustomizationIn(im.Files, path.Dir(p.Dir))
+		isRead := slices.ContainsFunc(reached, func(files map[string]bool) bool { return files[above] })
+		if above == "" || !isRead || reached[i][above] { // an app may lead to the directory that it is in
+			active = append(active, p)
+		}
+	}
+	return active
 }
 
 func filesRead(units []*unit) map[string]bool {
