@@ -99,6 +99,18 @@ func (x *exchange) rewriteRequest(r *httputil.ProxyRequest) {
 	editHeaders(h, x.rule.RequestHeaders)
 	editHeaders(h, x.backend.RequestHeaders)
 	out.Host = cmp.Or(x.rule.RewriteHost, h.Get("Host"), out.Host)
+	preventReplay(h)
+}
+
+// preventReplay keeps http.Transport from repeating a POST without a body because of an idempotency key, which the
+// backend may ignore. The transport looks only for the canonical spelling, and backends accept any.
+func preventReplay(h http.Header) {
+	for _, name := range [...]string{"Idempotency-Key", "X-Idempotency-Key"} {
+		if values, ok := h[name]; ok {
+			delete(h, name)
+			h[strings.ToLower(name)] = values
+		}
+	}
 }
 
 func (x *exchange) setForwardingHeaders(h http.Header) {

@@ -26,10 +26,11 @@ const (
 	// deadPeerTimeout is how long a backend's kernel may leave data or keep-alive probes unacknowledged. A node that loses
 	// power resets nothing, and TCP's own limit is a quarter of an hour.
 	deadPeerTimeout = 5 * time.Second
-	// http1IdleTimeout is below the 5 s after which Node.js and Apache close an idle connection. A POST that crosses such a
-	// close cannot be retried.
-	http1IdleTimeout = 4 * time.Second
-	http2IdleTimeout = 30 * time.Second
+	// A POST that crosses the backend's close of an idle connection cannot be retried, so the proxy must close first.
+	// Each timeout is half of the shortest common default, which leaves a margin for a busy node: gunicorn closes after
+	// 2 s, and Tomcat closes an HTTP/2 connection after 20 s.
+	http1IdleTimeout = time.Second
+	http2IdleTimeout = 10 * time.Second
 
 	maxIdleConns           = 2048 // of each pool
 	maxResponseHeaderBytes = 256 << 10
