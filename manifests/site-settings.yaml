@@ -218,6 +218,15 @@ spec:
                         x-kubernetes-validations:
                           - rule: self.matches(r'^[^\s,]+$')
                             message: must be one host, domain or CIDR per entry
+                ingress:
+                  description: Settings of the built-in proxy for Ingresses and Gateways.
+                  type: object
+                  properties:
+                    trustedProxies:
+                      description: Addresses or CIDRs of front proxies whose X-Forwarded-For and X-Forwarded-Proto count. By default there are none.
+                      type: array
+                      maxItems: 64
+                      items: {type: string, maxLength: 49}
                 ntp:
                   type: object
                   properties:

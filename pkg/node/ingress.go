@@ -58,6 +58,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	}
 	cfg.Sources = []source.Source{ingresses.New(ingresses.Config{Reader: cfg.Reader, Writer: cfg.Writer}), gateways}
 	cfg.UsesHubCA = func() bool { return n.certificateSettings().FromHub() }
+	cfg.TrustedProxies = func() []netip.Prefix { return n.settings.Current().Accepted.Spec.Ingress.TrustedRanges() }
 	c := controller.New(cfg, n.log)
 	n.settings.OnChange(c.Reissue)
 	n.settings.OnChange(c.Wake)

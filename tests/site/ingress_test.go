@@ -76,7 +76,9 @@ func TestIngress(t *testing.T) {
 	}{
 		{"a LoadBalancer Service keeps port 80 until it gives it up, and then waits for it", s.portChangesHands, false},
 		{"a till is served on the VIP and on every node, and trusts the site CA", s.tillIsServed, false},
+		{"the proxy closes an idle connection to a pod within 2 s", s.idleConnectionIsClosed, false},
 		{"an agent reads neither the CA's key nor other Secrets", s.agentReadsLittle, false},
+		{"a front proxy counts only while the SiteSettings trust it", s.frontProxyIsTrusted, false},
 		{"route changes, a rolling update and a restart of an agent drop no request", s.changesDropNothing, false},
 		{"a Gateway splits the till's requests by header and by weight", s.gatewayCanary, false},
 		{"a restart of the server that has the VIP drops no request to the VIP", s.restartKeepsVIP, false},

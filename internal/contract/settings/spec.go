@@ -44,6 +44,7 @@ type Spec struct {
 	UPS                    *UPS       `json:"ups,omitempty"`
 	Uplink                 *Uplink    `json:"uplink,omitempty"`
 	MQTT                   *MQTT      `json:"mqtt,omitempty"`
+	Ingress                Ingress    `json:"ingress,omitzero"`
 
 	DeviceClasses []DeviceClass   `json:"deviceClasses,omitempty"`
 	Certificates  AppCertificates `json:"certificates,omitzero"`

@@ -75,6 +75,7 @@ func (s Spec) Validate() []Problem {
 	s.UPS.validate(&ps)
 	s.Uplink.validate(&ps)
 	s.MQTT.validate(&ps)
+	s.Ingress.validate(&ps)
 	s.Certificates.validate(&ps)
 	return ps
 }

@@ -79,6 +79,8 @@ type Config struct {
 	LookupHost func(ctx context.Context, host string) ([]netip.Addr, error)
 	// CipherSuites returns that field of the table, and may be nil. Call Wake after a change.
 	CipherSuites func() []uint16
+	// TrustedProxies returns that field of the table, and may be nil. Call Wake after a change.
+	TrustedProxies func() []netip.Prefix
 }
 
 // Controller is a run.Component that may run again after a failure.
@@ -202,6 +204,9 @@ func (c *Controller) plan(stored route.Table) *plan {
 	p.table, p.hostPorts = tableFor(c.cfg.NodeName, p.placements, state)
 	if c.cfg.CipherSuites != nil {
 		p.table.CipherSuites = c.cfg.CipherSuites()
+	}
+	if c.cfg.TrustedProxies != nil {
+		p.table.TrustedProxies = c.cfg.TrustedProxies()
 	}
 	return p
 }

@@ -43,7 +43,7 @@ func (x *exchange) record() (finish func()) {
 	return func() {
 		e := accesslog.Entry{
 			Time: began.UTC().Truncate(time.Millisecond), Seconds: float64(time.Since(began).Milliseconds()) / 1000,
-			Client: x.conn.clientText, User: x.user, Method: x.request.Method, Host: x.host, Path: x.path.escaped,
+			Client: x.origin.clientText, User: x.user, Method: x.request.Method, Host: x.host, Path: x.path.escaped,
 			Status: r.status, Bytes: r.sizeBytes, Rule: x.rule.Name,
 		}
 		if x.endpoint != nil {

@@ -8,7 +8,7 @@ import (
 // authenticate reports whether the request may go on. Otherwise the client has been answered.
 func (x *exchange) authenticate() bool {
 	auth := x.rule.Auth
-	if auth == nil || (auth.Any && inRanges(x.rule.AllowSources, x.conn.client)) {
+	if auth == nil || (auth.Any && inRanges(x.rule.AllowSources, x.origin.client)) {
 		return true
 	}
 	refusal := 0

@@ -142,7 +142,7 @@ func (x *exchange) expandVariables(template string) string {
 			}
 			return host
 		case "scheme", "pass_access_scheme":
-			return x.router.scheme()
+			return x.origin.scheme()
 		case "request_uri":
 			return x.requestURI()
 		case "escaped_request_uri":
@@ -150,7 +150,7 @@ func (x *exchange) expandVariables(template string) string {
 		case "request_method":
 			return x.request.Method
 		case "remote_addr":
-			return x.conn.clientText
+			return x.origin.clientText
 		}
 		return ""
 	})

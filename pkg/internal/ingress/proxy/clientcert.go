@@ -122,7 +122,7 @@ func (x *exchange) checkCertificate() bool {
 
 func (x *exchange) refuseCertificate(status int, id *clientIdentity, cause error) {
 	const maxLoggedBytes = 256
-	x.proxy.log.Warn("client certificate refused", "rule", x.rule.Name, "client", x.conn.client,
+	x.proxy.log.Warn("client certificate refused", "rule", x.rule.Name, "client", x.origin.client,
 		"subject", id.subject[:min(len(id.subject), maxLoggedBytes)], "err", cause)
 	x.w.Header().Set("Connection", "close") // only a new handshake can bring another certificate
 	if page := x.rule.ClientCert.ErrorPage; page != "" && status == http.StatusBadRequest {

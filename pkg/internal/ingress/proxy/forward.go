@@ -119,7 +119,7 @@ func (x *exchange) setForwardingHeaders(h http.Header) {
 			delete(h, name)
 		}
 	}
-	values := []string{x.conn.clientText, x.conn.clientText, x.request.Host, x.router.scheme(), x.router.publicPortText}
+	values := []string{x.origin.clientText, x.origin.clientText, x.request.Host, x.origin.scheme(), x.origin.portText}
 	for i, name := range [...]string{"X-Forwarded-For", "X-Real-Ip", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port"} {
 		h[name] = values[i : i+1 : i+1] // one allocation for all five
 	}
@@ -200,7 +200,7 @@ func (x *exchange) rewriteResponse(response *http.Response) error {
 	editHeaders(h, x.rule.ResponseHeaders)
 	editHeaders(h, x.backend.ResponseHeaders)
 	if a := x.rule.Affinity; a != nil && x.endpoint != x.pinnedTo {
-		h.Add("Set-Cookie", affinityCookie(a, x.endpoint, x.router.secure).String())
+		h.Add("Set-Cookie", affinityCookie(a, x.endpoint, x.origin.secure).String())
 	}
 	x.addAuthCookies(h, response.StatusCode)
 	if response.StatusCode == http.StatusSwitchingProtocols {

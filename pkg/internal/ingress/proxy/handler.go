@@ -22,6 +22,7 @@ type exchange struct {
 	proxy  *Proxy
 	conn   *clientConn
 	router *router
+	origin origin
 	rule   *rule
 	body   *requestBody // nil if the request has none
 
@@ -42,6 +43,7 @@ type exchange struct {
 func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := &exchange{w: w, proxy: l.proxy, conn: r.Context().Value(connKey{}).(*clientConn), router: l.router.Load()}
 	x.request, x.host = r, hostName(r.Host)
+	x.origin = x.router.originOf(r, x.conn)
 	if r.ContentLength != 0 {
 		x.body = newRequestBody(x)
 		defer x.body.finish()
@@ -55,7 +57,7 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch rule := x.rule; {
 	case !x.checkCertificate():
-	case !sourceAllowed(&rule.Rule, x.conn.client):
+	case !sourceAllowed(&rule.Rule, x.origin.client):
 		x.fail(http.StatusForbidden)
 	case rule.CORS != nil && isPreflight(r):
 		answerPreflight(rule.CORS, r, w.Header())
@@ -96,6 +98,7 @@ func (x *exchange) route() (status int) {
 	if x.rule = host.match(&x.target); x.rule == nil {
 		return http.StatusNotFound
 	}
+	x.applyForwardedScheme()
 	return 0
 }
 
@@ -117,8 +120,8 @@ func (x *exchange) redirect(spec *route.Redirect) {
 			x.fail(http.StatusBadRequest)
 			return
 		}
-		u := url.URL{Scheme: cmp.Or(spec.Scheme, x.router.scheme()), RawQuery: x.request.URL.RawQuery}
-		port := cmp.Or(spec.Port, wellKnownPort(spec.Scheme), x.router.publicPort)
+		u := url.URL{Scheme: cmp.Or(spec.Scheme, x.origin.scheme()), RawQuery: x.request.URL.RawQuery}
+		port := cmp.Or(spec.Port, wellKnownPort(spec.Scheme), x.origin.port)
 		u.Host = net.JoinHostPort(host, strconv.Itoa(int(port)))
 		if port == wellKnownPort(u.Scheme) {
 			u.Host = u.Host[:strings.LastIndexByte(u.Host, ':')]

@@ -89,8 +89,12 @@ func (l *listener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		c := newClientConn(socket, l)
-		secure := l.router.Load().secure
-		if !l.proxy.clients.admit(c.client, l.proxy.Limits) {
+		r, limits := l.router.Load(), l.proxy.Limits
+		if inRanges(r.trustedProxies, c.client) { // a proxy carries the connections of many clients
+			limits.ConnectionsPerClient = limits.Connections
+		}
+		secure := r.secure
+		if !l.proxy.clients.admit(c.client, limits) {
 			l.proxy.log.Warn("connection limit reached", "client", c.client)
 			if !secure {
 				writeStatus(socket, http.StatusServiceUnavailable) // a new socket's buffer has room, so this cannot block

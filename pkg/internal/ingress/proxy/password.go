@@ -62,11 +62,11 @@ func (x *exchange) checkPassword() (refusal int) {
 		return 0
 	}
 	limit := x.proxy.Limits.PasswordChecks
-	if !p.waiting.admit(x.conn.client, Limits{Connections: limit, ConnectionsPerClient: limit / 4}) {
-		x.proxy.log.Warn("too many passwords wait to be checked", "rule", x.rule.Name, "client", x.conn.client)
+	if !p.waiting.admit(x.origin.client, Limits{Connections: limit, ConnectionsPerClient: limit / 4}) {
+		x.proxy.log.Warn("too many passwords wait to be checked", "rule", x.rule.Name, "client", x.origin.client)
 		return http.StatusServiceUnavailable
 	}
-	defer p.waiting.release(x.conn.client)
+	defer p.waiting.release(x.origin.client)
 	select {
 	case p.turn <- struct{}{}:
 		defer func() { <-p.turn }()
@@ -77,6 +77,6 @@ func (x *exchange) checkPassword() (refusal int) {
 		p.remember(key)
 		return 0
 	}
-	x.proxy.log.Warn("wrong user name or password", "rule", x.rule.Name, "client", x.conn.client, "user", x.user)
+	x.proxy.log.Warn("wrong user name or password", "rule", x.rule.Name, "client", x.origin.client, "user", x.user)
 	return http.StatusUnauthorized
 }

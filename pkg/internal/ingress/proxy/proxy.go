@@ -31,7 +31,7 @@ type Limits struct {
 	IdleTimeout   time.Duration // between the requests of a connection
 
 	Connections          int // of all listeners together; more get 503, or are closed on an HTTPS listener
-	ConnectionsPerClient int // by source address, so that one faulty device cannot use up Connections
+	ConnectionsPerClient int // by source address, so that one faulty device cannot use up Connections; not for trusted proxies
 	Requests             int // in flight to backends, which bounds HTTP/2 streams too; more get 503
 	PasswordChecks       int // that wait for their turn, a quarter of them from one client; more get 503
 
@@ -96,7 +96,7 @@ func (p *Proxy) ApplyWith(table route.Table, listen func(netip.AddrPort) (net.Li
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c := newCompiler(p)
-	c.cipherSuites = table.CipherSuites
+	c.cipherSuites, c.trustedProxies = table.CipherSuites, table.TrustedProxies
 	for _, spec := range table.Listeners {
 		c.wantsClientCerts = c.wantsClientCerts || spec.WantsClientCerts || len(spec.ClientCAs) > 0
 	}
@@ -110,6 +110,7 @@ func (p *Proxy) ApplyWith(table route.Table, listen func(netip.AddrPort) (net.Li
 		}
 		wanted[spec.Bind()], routers[i] = true, c.router(spec)
 	}
+	pairRouters(table.Listeners, routers)
 	p.certificates, p.overflows = c.certificates, c.overflows
 	p.upstream.setEndpoints(c.endpoints)
 

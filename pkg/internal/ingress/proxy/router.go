@@ -23,6 +23,8 @@ type router struct {
 	hosts             hostIndex[virtualHost]
 	users             map[string]map[string]string
 	wantsClientCerts  bool
+	trustedProxies    []netip.Prefix
+	counterpart       *router // see pairRouters
 }
 
 type virtualHost struct {
@@ -39,16 +41,9 @@ type rule struct {
 	certCheck   *certCheck
 }
 
-func (r *router) scheme() string {
-	if r.secure {
-		return "https"
-	}
-	return "http"
-}
-
 func (r *router) withoutRoutes() *router {
 	empty := *r
-	empty.hosts = hostIndex[virtualHost]{}
+	empty.hosts, empty.counterpart = hostIndex[virtualHost]{}, nil
 	return &empty
 }
 
@@ -95,6 +90,8 @@ type compiler struct {
 	cipherSuites []uint16
 	problems     []route.Problem
 
+	trustedProxies []netip.Prefix
+
 	previousOverflows, overflows map[string]*overflowState
 	wantsClientCerts             bool // on any listener
 }
@@ -108,7 +105,7 @@ func newCompiler(p *Proxy) *compiler {
 
 func (c *compiler) router(spec route.Listener) *router {
 	r := &router{publicPort: cmp.Or(spec.PublicPort, spec.Port), users: spec.Users, cipherSuites: c.cipherSuites}
-	r.wantsClientCerts = c.wantsClientCerts
+	r.wantsClientCerts, r.trustedProxies = c.wantsClientCerts, c.trustedProxies
 	r.publicPortText = strconv.Itoa(int(r.publicPort))
 	report := func(subject string, err error) {
 		c.problems = append(c.problems, route.Problem{Listener: spec.Name, Message: fmt.Sprintf("%s: %v", subject, err),

@@ -24,6 +24,8 @@ type Table struct {
 	Listeners []Listener `json:"listeners,omitempty"`
 	// CipherSuites limits TLS 1.2 on all listeners to these IANA numbers. Without any, Go's defaults apply.
 	CipherSuites []uint16 `json:"cipherSuites,omitempty"`
+	// TrustedProxies are the peers whose X-Forwarded-For and X-Forwarded-Proto count, on all listeners.
+	TrustedProxies []netip.Prefix `json:"trustedProxies,omitempty"`
 }
 
 // Rules yields the rules of all listeners and hosts, in place.

@@ -48,7 +48,8 @@ func restricts(table route.Table) bool {
 
 // forFirstRelease returns a copy of a table with only the fields that every proxy knows.
 func forFirstRelease(table route.Table) route.Table {
-	table.Listeners, table.CipherSuites = slices.Clone(table.Listeners), nil
+	behindProxy := len(table.TrustedProxies) > 0
+	table.Listeners, table.CipherSuites, table.TrustedProxies = slices.Clone(table.Listeners), nil, nil
 	for i := range table.Listeners {
 		l := &table.Listeners[i]
 		l.Users, l.ClientCAs, l.Hosts = nil, nil, slices.Clone(l.Hosts)
@@ -59,7 +60,9 @@ func forFirstRelease(table route.Table) route.Table {
 	}
 	for rule := range table.Rules() {
 		rule.AccessLog, rule.Overflow = false, nil
-		if rule.Auth != nil || rule.ClientCert != nil {
+		// Source ranges would be compared with the front proxy's address, which may admit every client.
+		needsClient := behindProxy && len(rule.AllowSources)+len(rule.DenySources) > 0
+		if rule.Auth != nil || rule.ClientCert != nil || needsClient {
 			*rule = route.Rule{Name: rule.Name, Match: rule.Match, Status: http.StatusServiceUnavailable}
 		}
 	}

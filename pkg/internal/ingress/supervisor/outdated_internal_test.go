@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"net/netip"
 	"testing"
 
 	"github.com/atollhq/atoll/pkg/internal/ingress/route"
@@ -17,5 +18,16 @@ func TestTableForFirstRelease(t *testing.T) {
 	}
 	if rules[0].Auth == nil || table.Listeners[0].Users == nil {
 		t.Error("the original table has changed")
+	}
+}
+
+func TestOlderProxyDoesNotCompareSourceRangesWithAFrontProxy(t *testing.T) {
+	lan := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}
+	rules := []route.Rule{{Name: "office", AllowSources: lan}, {Name: "till"}}
+	table := route.Table{TrustedProxies: lan, Listeners: []route.Listener{{Hosts: []route.VirtualHost{{Rules: rules}}}}}
+	const want = `{"version":1,"listeners":[{"name":"","port":0,"hosts":[{"rules":[{"name":"office","status":503},{"name":"till"}]}]}]}`
+	got, err := route.Marshal(forFirstRelease(table))
+	if string(got) != want {
+		t.Errorf("got %s, %v", got, err)
 	}
 }

@@ -170,6 +170,8 @@ func (r *reconciler) bind(table route.Table) (bound route.Table, problems []rout
 			delete(r.sockets, address)
 		}
 	}
+	bound = table
+	bound.Listeners = nil
 	for _, l := range table.Listeners {
 		if _, have := r.sockets[l.Bind()]; !have {
 			fd, err := listen(l.Bind())
@@ -181,7 +183,6 @@ func (r *reconciler) bind(table route.Table) (bound route.Table, problems []rout
 		}
 		bound.Listeners = append(bound.Listeners, l)
 	}
-	bound.CipherSuites = table.CipherSuites
 	return bound, problems
 }
 
