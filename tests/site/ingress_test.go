@@ -81,6 +81,7 @@ func TestIngress(t *testing.T) {
 		{"a front proxy counts only while the SiteSettings trust it", s.frontProxyIsTrusted, false},
 		{"route changes, a rolling update and a restart of an agent drop no request", s.changesDropNothing, false},
 		{"a Gateway splits the till's requests by header and by weight", s.gatewayCanary, false},
+		{"a Job without retries runs again after a needed pod has displaced it", s.displacedJobRunsAgain, false},
 		{"a restart of the server that has the VIP drops no request to the VIP", s.restartKeepsVIP, false},
 		{"the VIP leaves a server on which atoll stays stopped", s.stopReleasesVIP, true},
 		{"an upgrade of all nodes drops no request", s.upgradeDropsNothing, true},

@@ -2,6 +2,7 @@ package controllers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -61,12 +62,19 @@ func newTradeFirst(ctx context.Context, _ runtime.Object, handle fwk.Handle) (fw
 	upstream.Executor.PreemptPod = func(
 		ctx context.Context, c preemption.Candidate, by preemption.ExecutorPreemptor, victim *corev1.Pod, plugin string,
 	) (bool, error) {
+		untracked, err := p.untrackJobPod(ctx, victim)
+		if err != nil {
+			return false, err
+		}
 		inMemory, err := false, p.limitGrace(ctx, victim)
 		if err == nil {
 			inMemory, err = preempt(ctx, c, by, victim, plugin)
 		}
 		if pod := by.Pods()[by.GetName()]; webhookUnreachable(err) && p.index.BacksWebhook(pod) {
-			return false, p.requestEviction(ctx, victim, pod)
+			inMemory, err = false, p.requestEviction(ctx, victim, pod)
+		}
+		if untracked && (err != nil || inMemory) { // the pod lives on
+			err = errors.Join(err, p.trackJobPod(ctx, victim))
 		}
 		return inMemory, err
 	}
