@@ -103,7 +103,7 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, setsProfile) {
 			v.requires = max(v.requires, wire.CapabilitySearch)
 		}
-		if slices.ContainsFunc(v.objects, limitsTradeCheck) {
+		if slices.ContainsFunc(v.objects, limitsTradeCheck) || slices.ContainsFunc(v.objects, setsIngress) {
 			v.requires = max(v.requires, wire.CapabilityQuickChecks)
 		}
 		w.checkMetricRules(v)

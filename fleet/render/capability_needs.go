@@ -53,6 +53,11 @@ func limitsTradeCheck(o *object) bool {
 		slices.ContainsFunc(checks, func(check any) bool { return dryrun.At(check, []string{"periodAfterChangeSeconds"}) != nil })
 }
 
+// setsIngress reports whether a site below level wire.CapabilityQuickChecks would refuse an object.
+func setsIngress(o *object) bool {
+	return o.is(settings.Group, settings.Kind) && dryrun.At(o.data, []string{"spec", "ingress"}) != nil
+}
+
 // setsUplink reports whether an object has a field that a site below level wire.CapabilityUplink would refuse.
 func setsUplink(o *object) bool {
 	return o.is(settings.Group, settings.Kind) && dryrun.At(o.data, []string{"spec", "uplink"}) != nil

@@ -43,3 +43,11 @@ func TestDoubtfulTradeChecks(t *testing.T) {
 		expectText(t, fields, outcome, want, "!refused", "!hunter2")
 	}
 }
+
+func TestTrustedProxiesNeedANewSite(t *testing.T) {
+	const manifest = "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll}\nspec: {ingress: {trustedProxies: [192.0.2.1]}}\n"
+	for level, want := range map[int]string{wire.Capability: "!refused", wire.CapabilitySearch: "needs capability level 14"} {
+		sites := []render.Site{{Name: "s", Capability: &level}}
+		expectText(t, want, outcomeOf(repoOf("a/app.yaml", "", "a/m.yaml", manifest), sites, render.Index{}), want)
+	}
+}

@@ -46,7 +46,7 @@ const (
 	CapabilityCharacterDevices = CapabilitySearch
 	// CapabilityCertificates adds spec.certificates in SiteSettings, and the annotation atoll.dev/tls-secret.
 	CapabilityCertificates = CapabilitySearch
-	// CapabilityQuickChecks adds periodAfterChangeSeconds to the trade checks of SiteSettings.
+	// CapabilityQuickChecks adds periodAfterChangeSeconds to the trade checks of SiteSettings, and ingress to their spec.
 	CapabilityQuickChecks = 14
 	// CapabilityOrigins adds Desired.Origins. No bundle requires it.
 	CapabilityOrigins = CapabilityQuickChecks
