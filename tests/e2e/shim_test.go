@@ -27,7 +27,9 @@ func TestShims(t *testing.T) {
 	must(t, b.n1.SetBinary(released.FourthBinary(t)))
 	inOrder(t, b, []step[*box]{
 		{"0.4 runs two replicas and a pod with a claim", firstStart},
+		{"0.4 runs pods with exec probes", startProbedPods},
 		{"an upgrade keeps the containers and the allocatable memory", upgradeKeepsPods},
+		{"a hung exec probe fails at its timeout under a shim of 0.4", hungProbe},
 		{"killing a shim of 0.4 restarts only its pod", killEachShim},
 		{"killing a shared shim spares the other replicas and the pod with a claim", killSharedShims},
 		{"a shim outlives its first pods and a restart of atoll", shimsOutliveTheirPods},

@@ -71,6 +71,7 @@ func Main(ctx context.Context, args []string) error {
 	background.Go(func() { _ = lean.NewIdle(slog.New(slog.DiscardHandler)).Run(ctx, func() {}) })
 	defer background.Wait()
 	defer cancel()
+	killChildrenOnExecTimeout()
 	return command.App().Run(ctx, args)
 }
 
