@@ -957,6 +957,9 @@ clean_network() {
         done
         cn_pods=$(sed -n 's/^FLANNEL_NETWORK=//p' /run/flannel/subnet.env /run/atoll/flannel/subnet.env 2>/dev/null | head -n 1)
         ip route flush root "${cn_pods:-10.42.0.0/16}" 2>/dev/null
+        for cn_range in $(ip route show table 253 2>/dev/null | awk '/ metric 1043( |$)/ { print $1 }'); do
+            ip route del "$cn_range" table 253 metric 1043
+        done
         ip addr flush dev lo to "${cn_pods:-10.42.0.0/16}" 2>/dev/null
     elif [ -e /sys/class/net/flannel.1 ]; then
         say "no ip command found: the link flannel.1 stays until the next boot"

@@ -22,7 +22,7 @@ func (n *Node) addHostNetwork(g *run.Group, unpacked *run.Handle) {
 	}
 	cfg.Firewall, cfg.Needs = health.Firewall(n.cfg, n.addr), hostnet.SiteNeeds(n.informers.Core().V1())
 	cfg.Pods = hostnet.Pods{AddressDir: n.paths.CNIAddresses, PluginDir: n.bundle.Paths().CNI, RuntimeSocket: ContainerdSocket}
-	cfg.VirtualIPs, cfg.KubeProxyArgs = n.vip.Held, n.cfg.KubeProxyArgs
+	cfg.VirtualIPs, cfg.KubeProxyArgs, cfg.ServiceRange = n.vip.Held, n.cfg.KubeProxyArgs, n.cfg.ServiceCIDR
 	cfg.Ready = func(name string) bool {
 		return slices.ContainsFunc(g.Status(), func(c run.Status) bool { return c.Name == name && c.State == run.Ready })
 	}

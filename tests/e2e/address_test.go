@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
@@ -145,6 +146,21 @@ func noDefaultRoute(t *testing.T, b *box) {
 		_, err := getOn(ctx, b.n1, "http://"+b.n1.Address().String()+":30080/")
 		return err
 	})
+	kubectl := func(args ...string) string {
+		return onNode(t, b.n1, append([]string{"atoll", "kubectl", "-n", "kube-system"}, args...)...)
+	}
+	service := strings.TrimSpace(kubectl("get", "service", "hello", "-n", b.app, "-o=jsonpath={.spec.clusterIP}"))
+	reachService := func(ctx context.Context) error {
+		_, err := getOn(ctx, b.n1, "http://"+service+"/")
+		return err
+	}
+	eventually(t, settle, "the Service answering the node", reachService)
+	kubectl("run", "hostnet", "--image="+images.Tool, `--overrides={"spec": {"hostNetwork": true, "dnsPolicy": "ClusterFirstWithHostNet"}}`)
+	kubectl("wait", "pod/hostnet", "--for=condition=Ready")
+	wantContains(t, "the cluster DNS", kubectl("exec", "hostnet", "--", "tool", "dns", "hello."+b.app), service)
+	kubectl("delete", "pod/hostnet")
+	onNode(t, b.n1, "ip", "route", "del", "10.43.0.0/16", "table", "253")
+	eventually(t, 10*time.Second, "the repair of the route", reachService)
 	must(t, b.n1.Kill(within(t, 60*time.Second, "cutting the power")))
 	b.up(t)
 	b.wantApp(t, 2)

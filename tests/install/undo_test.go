@@ -127,7 +127,7 @@ func TestKillall(t *testing.T) {
 			want := []string{
 				"link eth-neighbour", "mount /run/netns/cni-neighbour", "mount /var/lib/other", "mount /var/lib/kubelet",
 				"process /usr/local/bin/atoll sleep", "process /var/lib/other/containerd-shim-runc-v2 sleep",
-				"route 10.43.9.0/24", "rule neighbour-0000000000000000", "table inet neighbour", "table ip cni_hostport",
+				"route 10.43.9.0/24", "route 10.9.0.0/16", "rule neighbour-0000000000000000", "table inet neighbour", "table ip cni_hostport",
 			}
 			slices.Sort(want)
 			if !slices.Equal(got, want) {

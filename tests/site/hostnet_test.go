@@ -185,6 +185,7 @@ func damages() map[string][]string {
 		},
 		"virtual-ip":    {"ip addr del $vip/32 dev eth0"},
 		"lan-route":     {"ip route del ${vip%.*}.0/24", "ip route flush table main"},
+		"service-route": {"ip route flush table default"},
 		"wireguard":     nil, // TestKernel of pkg/internal/wireguard, in the VM
 		"uplinks":       nil, // the last step
 		"fallback-link": nil, // the last step

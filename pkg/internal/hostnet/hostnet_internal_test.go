@@ -135,3 +135,34 @@ func BenchmarkIdleMinute(b *testing.B) {
 		return nil
 	}))
 }
+
+func TestServiceRoute(t *testing.T) {
+	ns := netnstest.New(t, "node")
+	repair := serviceRoute(netip.MustParsePrefix("10.43.0.0/16"), netip.MustParseAddr("192.0.2.2"))
+	const direct = "10.43.0.10 dev lan src 192.0.2.2"
+	for _, step := range []struct {
+		script, want string
+		repairs      int
+	}{
+		{"ip link add lan type bridge; ip link set lan up", "unreachable", 0},
+		{"ip addr add 192.0.2.2/24 dev lan", direct, 0},
+		{"true", direct, 0},
+		{"ip route flush table default", direct, 1},
+		{"ip route replace blackhole 10.43.0.0/16 table default metric 1043", direct, 1},
+		{"ip link set lan down", "unreachable", 0},
+		{"ip link set lan up", direct, 0},
+		{"ip route add default via 192.0.2.1", "via 192.0.2.1", 0},
+	} {
+		var repaired []string
+		var route []byte
+		checktest.NoError(t, ns.Do(exec.Command("sh", "-ec", step.script).Run))
+		checktest.NoError(t, ns.Do(func() (err error) {
+			repaired, err = repair(t.Context())
+			route, _ = exec.Command("ip", "route", "get", "10.43.0.10").CombinedOutput() // fails without a route
+			return err
+		}))
+		if len(repaired) != step.repairs || !strings.Contains(strings.Replace(string(route), " table default", "", 1), step.want) {
+			t.Errorf("after %s: repaired %v, route %s", step.script, repaired, route)
+		}
+	}
+}

@@ -43,6 +43,7 @@ type Config struct {
 	// VirtualIPs returns the addresses that this node holds, and since when.
 	VirtualIPs    func() map[netip.Addr]time.Time
 	KubeProxyArgs []string
+	ServiceRange  netip.Prefix
 }
 
 // NewConfig returns a Config to which the node adds each component's tables and links.
@@ -122,7 +123,11 @@ func (k *Keeper) Run(ctx context.Context, ready func()) error {
 // checks puts the quick repairs first, and last those that start processes for each pod.
 func (k *Keeper) checks(rules *ruleset.Conn) []check {
 	pods := &podKeeper{Pods: k.cfg.Pods, podRange: k.cfg.Firewall.PodRange, rules: rules, writes: k.takeWrites}
-	all := []check{{Loopback, onLinks, repairLoopback}, {LANRoute, onLinks, lanRoute(k.cfg.Firewall.NodeIP)}}
+	all := []check{
+		{Loopback, onLinks, repairLoopback},
+		{LANRoute, onLinks, lanRoute(k.cfg.Firewall.NodeIP)},
+		{ServiceRoute, onLinks, serviceRoute(k.cfg.ServiceRange, k.cfg.Firewall.NodeIP)},
+	}
 	for id, repair := range k.cfg.Links {
 		all = append(all, check{id, onLinks, func(context.Context) ([]string, error) { return repair() }})
 	}

@@ -28,6 +28,7 @@ const (
 	WireGuard       ID = "wireguard"
 	VirtualIP       ID = "virtual-ip"
 	LANRoute        ID = "lan-route"
+	ServiceRoute    ID = "service-route"
 	FallbackLink    ID = "fallback-link"
 	Uplinks         ID = "uplinks"
 )
@@ -62,6 +63,7 @@ func List() []Entry {
 		{WireGuard, "Link `flannel-wg` with its MTU, address, route, key, port and peers", "atoll", "Set or created again"},
 		{VirtualIP, "The virtual IPs of all networks, on the server that holds them", "atoll", set},
 		{LANRoute, "The route to the subnet of the node's address", "The host", "Set again while the address is there"},
+		{ServiceRoute, "The route to the Service range, in the routing table `default`", "atoll", "Set again while the node's address is there"},
 		{FallbackLink, "Link `atoll-standin` with the node's address, while no LAN provides one", "atoll", "Set or created again"},
 		{Uplinks, "The LAN interfaces, their addresses and the default route", "The host", "Only reported: the address may be another machine's by now"},
 	}

@@ -28,6 +28,8 @@ ip link add eth-neighbour type bridge
 ip link set eth-neighbour up
 ip route add 10.42.3.0/24 dev eth-neighbour
 ip route add 10.43.9.0/24 dev eth-neighbour
+ip route add 10.143.0.0/16 dev eth-neighbour table 253 metric 1043
+ip route add 10.9.0.0/16 dev eth-neighbour table 253
 nft -f - <<RULES
 add table ip kube-proxy
 add table ip6 kube-proxy
@@ -59,7 +61,7 @@ for p in /proc/[0-9]*; do
 done
 sed 's/^/x /' /proc/self/mounts | cut -d' ' -f3 | grep -E '^/(run/|var/lib/)' | sed 's/^/mount /'
 for l in /sys/class/net/*; do [ "${l##*/}" = lo ] || echo "link ${l##*/}"; done
-ip route | grep ^10 | cut -d' ' -f1 | sed 's/^/route /'
+{ ip route && ip route show table 253; } | grep ^10 | cut -d' ' -f1 | sed 's/^/route /'
 nft list tables
 nft list ruleset | sed -n 's/.*comment "\(.*\)".*/rule \1/p'
 rmdir /cgroups/atoll-install-test/$pod /cgroups/atoll-install-test
