@@ -154,6 +154,7 @@ rules:
   # The device classes of the SiteSettings, and why a pod waits for a device.
   - {apiGroups: [resource.k8s.io], resources: [deviceclasses], verbs: [list, create, update, delete]}
   - {apiGroups: [resource.k8s.io], resources: [resourceclaims, resourceslices], verbs: [list]}
+  - {apiGroups: [node.k8s.io], resources: [runtimeclasses], verbs: [get, create]} # for NVIDIA's runtime
   - {apiGroups: [atoll.dev], resources: [clusterversions], verbs: [get, list, watch]}
   - {apiGroups: [atoll.dev], resources: [clusterversions/status], verbs: [patch]}
   - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, list, watch]}

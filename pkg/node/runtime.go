@@ -10,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/internal/diskreserve"
 	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
 	"github.com/atollhq/atoll/pkg/node/internal/machine"
+	"github.com/atollhq/atoll/pkg/node/internal/runtimeclass"
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/runtime/containerd"
 	"github.com/atollhq/atoll/pkg/runtime/images"
@@ -61,11 +62,17 @@ func (n *Node) containerd() run.Component {
 			CNIBin: b.CNI, CNIConf: n.paths.CNIConfDir, RegistryConfig: n.paths.Registries, OptDir: n.paths.ContainerdOpt,
 			PauseImage: n.pauseImage(), Snapshotter: n.cfg.Snapshotter, SystemdCgroup: machine.SystemdCgroups(),
 			RestrictOOM: !containerd.MayLowerOOMScore(), LogLevel: n.containerdLogLevel(), ImportGlob: n.paths.ContainerdImports,
+			NVIDIARuntime: containerd.FindNVIDIARuntime(),
 		},
 		Executable: ownProgram, ConfigFile: n.paths.ContainerdConfig, LogFile: n.paths.ContainerdLog, Path: os.Getenv("PATH"),
 		Environment: n.pulls,
 	}, n.log)
 	return daemon
+}
+
+func (n *Node) runtimeClass() run.Component {
+	nodes := n.informers.Core().V1().Nodes().Informer()
+	return runtimeclass.Controller(containerd.NVIDIAHandler, nodes, n.asController.NodeV1().RuntimeClasses(), n.log)
 }
 
 func (n *Node) containerdLogLevel() string {

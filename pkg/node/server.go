@@ -229,6 +229,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	if err := n.addSiteSettingsController(parts, site, own); err != nil {
 		return err
 	}
+	parts.Add(n.runtimeClass(), run.Needs(own), run.Restartable())
 	parts.Add(n.forgetFormerBoxes(site), run.Needs(own))
 	parts.Add(registration.RevokeDeleted(n.informers, n.asController, n.log), run.Needs(own))
 	if !n.externalDatastore() { // without a group of our own nobody knows who is cut off

@@ -43,6 +43,7 @@ func TestLifecycle(t *testing.T) {
 		{"an empty disk becomes a Ready node that runs an app", firstStart},
 		{"SIGTERM ends it within 20 s, pods run on and answer, and the next start restarts none", stopLeavesPods},
 		{"an exec probe whose child hangs fails at its timeout", execProbes},
+		{"NVIDIA's runtime is detected and runs the pods of its RuntimeClass", nvidiaRuntime},
 		{"a process that was paused goes on", paused},
 		{"--disable takes parts away, and gives them back; --kubelet-arg reaches the kubelet, --tls-san the certificate", settings},
 		{"a pod gets its image from a registry with a password and an authority of its own", privateRegistry},

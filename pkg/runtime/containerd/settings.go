@@ -14,6 +14,7 @@ type Settings struct {
 	State          string // running containers; lost at a reboot
 	Socket         string
 	Shim, Runc     string // programs carried with atoll
+	NVIDIARuntime  string // empty if the host has none
 	CNIBin         string
 	CNIConf        string
 	RegistryConfig string // folder of hosts.toml files
@@ -81,6 +82,14 @@ disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.image-verifier.v1
       [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
         BinaryName = {{printf "%q" .Runc}}
         SystemdCgroup = {{.SystemdCgroup}}
+{{- if .NVIDIARuntime}}
+    [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.nvidia]
+      runtime_type = "io.containerd.runc.v2"
+      runtime_path = {{printf "%q" .Shim}}
+      [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.nvidia.options]
+        BinaryName = {{printf "%q" .NVIDIARuntime}}
+        SystemdCgroup = {{.SystemdCgroup}}
+{{- end}}
 
 [plugins."io.containerd.grpc.v1.cri"]
   disable_tcp_service = true
