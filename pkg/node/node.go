@@ -249,6 +249,9 @@ func (n *Node) prepareMachine(ctx context.Context) error {
 	if err != nil {
 		n.log.Warn("a few connections to a Service may fail for two minutes after a failover", "err", err)
 	}
+	if !n.cfg.ProtectKernelDefaults {
+		_ = machine.RaiseInotifyInstances(machine.InotifyInstancesFile) // the host check reports a limit that stays low
+	}
 	return n.checkHost(ctx)
 }
 
