@@ -33,6 +33,9 @@ func (s *Sources) Head(source *api.Source) (string, error) {
 
 // Tree returns the files of a commit.
 func (s *Sources) Tree(ctx context.Context, source *api.Source, commit string) (fs.FS, error) {
+	if IsArchive(commit) && source.Spec.Type != typeArchive { // the source has moved to Git, and no longer has the address
+		return s.archives.Stored("sha256:" + commit)
+	}
 	if IsArchive(commit) {
 		return s.archives.FetchWithin(ctx, source.Spec.URL, "sha256:"+commit, source.Spec.MaxBytes)
 	}
