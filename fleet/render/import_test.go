@@ -268,6 +268,14 @@ func TestImportLeavesOutWhatIsTurnedOff(t *testing.T) {
 	expect(t, i.run(), "apps/menu/app.yaml", "!retired", "left out: apps/old/ks.yaml")
 }
 
+func TestImportNamesAFileThatItCannotRead(t *testing.T) {
+	old := fstest.MapFS{"clusters/a/apps.yaml": {Data: []byte("apiVersion: kustomize.toolkit.fluxcd.io/v1\nkind: Kustomization\nspec:\n\tpath: shop\n")}}
+	_, err := (&render.Renderer{}).Import(t.Context(), render.ImportOptions{Files: old})
+	if err == nil || !strings.Contains(err.Error(), "clusters/a/apps.yaml:4") {
+		t.Error(err)
+	}
+}
+
 func FuzzImport(f *testing.F) {
 	f.Add(fluxSync("shop", "path: shop, postBuild: {substitute: {A: b}}, patches: [{patch: x}]"), mapWith("a", "b: '${A:=c}'"))
 	f.Add(argoObject("ApplicationSet", "a", "goTemplate: true, generators: [{list: {elements: [{a: b}]}}], template: {spec: {source: {path: shop}}}"), cityDeployment)

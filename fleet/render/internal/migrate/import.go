@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"slices"
@@ -122,7 +123,12 @@ func Import(o Options, tools Tools) (*Result, error) {
 		return nil, err
 	}
 	if len(units) == 0 && len(im.tasks) == 0 {
-		return nil, remedy.Wrap(errors.New("the directory has no app of Flux, Argo CD, Rancher Fleet or K3s"),
+		const none = "the directory has no app of Flux, Argo CD, Rancher Fleet or K3s"
+		if len(im.found.unreadable) > 0 {
+			f := im.found.unreadable[0]
+			return nil, remedy.Wrap(fmt.Errorf("%s; %s:%d cannot be read: %s", none, f.File, f.Line, f.Text), "correct that file in a copy, and import again")
+		}
+		return nil, remedy.Wrap(errors.New(none),
 			"name the root of the old repository; for a directory of manifests or a chart, add `--path DIR`")
 	}
 	im.noteUnused(units)
