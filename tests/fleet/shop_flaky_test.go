@@ -1,7 +1,10 @@
 package fleet_test
 
 import (
+	"cmp"
 	"fmt"
+	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -10,12 +13,14 @@ import (
 )
 
 // One trade check in twenty fails, and each new till is ready but refuses its first two seconds of sales. Most pushes
-// are replaced before they have passed, because 200 proofs would take over two hours.
+// are replaced before they have passed, because each proof takes 40 seconds.
 func TestShopKeepsGoodPushesWithAFlakyCheck(t *testing.T) {
-	tier.Soak(t, 45*time.Minute)
+	tier.Soak(t, 15*time.Minute)
+	pushes, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_PUSHES"), "50"))
+	noError(t, err)
 	s := openTeamShop(t, shopOptions{plainDisks: true})
 	s.provider.beFlaky()
-	for i := 1; i <= 200; i++ {
+	for i := 1; i <= pushes; i++ {
 		version := fmt.Sprint(i, "-cold")
 		if i%50 == 10 {
 			version = "slow-" + version
