@@ -223,3 +223,21 @@ func TestEveryRemedyWorks(t *testing.T) {
 		})
 	}
 }
+
+func TestAnEmptyKeyThatHidesAnEncryptedValue(t *testing.T) {
+	i := newImporting(t, tillOrigin(t), texts{
+		"clusters/oslo/apps.yaml": fluxSync("shop", "path: shop"), "shop/s.yaml": tillSource, "shop/r.yaml": tillRelease + "values: {city: Oslo}",
+	})
+	i.run()
+	i.encrypt("apps/till/secret.yaml", "password: hunter2\n", ".*")
+	i.edit("apps/till/app.yaml", "values:\n", "valuesFiles: [secret.yaml]\nvalues:\n  password:\n")
+	expect(t, outcome(t, i.renderer(), i.files, render.Index{}), "password: is empty, and hides the encrypted value in apps/till/secret.yaml")
+}
+
+func TestImportKeepsALargeIntegerFromAParameter(t *testing.T) {
+	i := newImporting(t, tillOrigin(t), texts{
+		"clusters/oslo/apps.yaml": fluxSync("shop", "path: shop"), "shop/s.yaml": tillSource, "shop/m.yaml": mapWith("ids", "id: '20240101', lanes: '4'"),
+		"shop/r.yaml": tillRelease + "valuesFrom: [{kind: ConfigMap, name: ids, valuesKey: id, targetPath: id}, {kind: ConfigMap, name: ids, valuesKey: lanes, targetPath: lanes}]",
+	})
+	expect(t, i.run(), `id: "20240101"`, "lanes: 4\n", "id is text now")
+}
