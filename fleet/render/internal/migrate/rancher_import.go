@@ -64,7 +64,7 @@ func (w *walk) addGitRepo(gitRepos map[string]Tree, o Object) {
 		pattern = path.Join(".", pattern)
 		own := w.isOwn(get[string](spec, "repo"), cmp.Or(get[string](spec, "revision"), get[string](spec, "branch")), pattern)
 		if !own && (pattern == "." || !w.exists(pattern)) {
-			w.importer.note("GitRepo %s is left out: import %s by itself", nameOf(o.Data), withoutLogin(get[string](spec, "repo")))
+			w.importer.note("GitRepo %s is left out: import %s separately", nameOf(o.Data), withoutLogin(get[string](spec, "repo")))
 			continue
 		}
 		roots, _ := fs.Glob(w.Options.Files, pattern)
