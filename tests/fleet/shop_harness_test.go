@@ -17,6 +17,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/tests/lab"
+	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
 const shopDatabase = `apiVersion: apps/v1
@@ -426,6 +427,7 @@ func (s *shop) describeFailure() {
 	if !s.t.Failed() {
 		return
 	}
+	s.t.Log(tier.Diagnostics)
 	for _, o := range s.sales.outages(time.Time{}) {
 		s.t.Log("no sales for", o)
 	}

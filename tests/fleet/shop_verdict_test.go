@@ -138,7 +138,7 @@ func (s *shop) databaseNodeDiesOffline() {
 
 // twoServersDie switches off the database's node and another, and recovers the shop from the hub without losing a sale.
 func (s *shop) twoServersDie() {
-	survivor := s.others(s.databaseNode(s.nodes[0]))[0]
+	survivor, admin := s.others(s.databaseNode(s.nodes[0]))[0], s.rescuer("recover")
 	s.kill(s.others(survivor)...)
 	text := "no quorum: only " + survivor.Hostname() + " runs"
 	s.awaitVerdict(survivor, wire.CannotTrade, wire.CauseNoQuorum, text)
@@ -148,7 +148,9 @@ func (s *shop) twoServersDie() {
 		s.t.Errorf("the alert names no remedy:\n%s", alert.Text)
 	}
 
-	s.wantText(s.siteRecover(s.rescuer("recover"), "--yes"), "in touch with a quorum until at least", shopName+" trades")
+	// A scheduled backup may be under way when the servers die. The survivor has no record of that backup, so the
+	// command takes it for newer and needs a choice.
+	s.wantText(s.siteRecover(admin, "--yes", "--use", "copy"), "in touch with a quorum until at least", shopName+" trades")
 	s.awaitSelling()
 	s.wantAllSales()
 	s.awaitVerdict(survivor, wire.AtRisk, "ServersMissing", "1 of 3 servers works")

@@ -96,6 +96,7 @@ func (t *tally) add(e event, w io.Writer) {
 			t.again = append(t.again, e.Package+" "+e.Test+"\n")
 		}
 		fmt.Fprintf(w, "--- FAIL: %s %s (%.1f s)\n%s", e.Package, e.Test, e.Elapsed, strings.Join(t.output[key], ""))
+		fmt.Fprint(w, recap(t.output[key]))
 	case "skip":
 		t.skip(e, cmp.Or(e.Output, reason(t.output[key])), w) // scripts/test puts its reason into the event
 	}

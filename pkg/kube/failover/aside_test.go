@@ -158,7 +158,7 @@ func commonTroubles(m *model, length time.Duration) map[string]func() {
 		"a rolling upgrade": func() {
 			for _, x := range m.machines {
 				m.shutDown(x)
-				time.Sleep(m.around(20 * s))
+				time.Sleep(m.around("pause", 20*s))
 				m.start(x, 30*s)
 				time.Sleep(35 * s)
 			}
@@ -276,7 +276,7 @@ func TestMixedFaults(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newModel(t, seed)
-				pick := func(n int) int { return int(m.chance() * float64(n)) }
+				pick := func(n int) int { return int(m.chance("pick") * float64(n)) }
 				all := sicknesses()
 				for range 6 {
 					// Up to three machines fall sick and recover, each at its own time.
@@ -284,13 +284,13 @@ func TestMixedFaults(t *testing.T) {
 					first := pick(3)
 					for i := range 1 + pick(3) {
 						cures = append(cures, m.inflict(all[pick(len(all))], m.machines[(first+i)%3]))
-						time.Sleep(m.around(25 * s))
+						time.Sleep(m.around("pause", 25*s))
 					}
 					for len(cures) > 0 {
 						i := pick(len(cures))
 						cures[i]()
 						cures = slices.Delete(cures, i, i+1)
-						time.Sleep(m.around(20 * s))
+						time.Sleep(m.around("pause", 20*s))
 					}
 					m.within(20*time.Minute, "the shop is whole", func() bool { return len(m.tainted()) == 0 && len(m.running()) == 1 })
 					time.Sleep(2 * time.Minute)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
@@ -53,15 +54,16 @@ type model struct {
 	t        *testing.T
 	client   *fake.Clientset
 	machines []*machine
+	seed     uint64
 
 	mu     sync.Mutex
-	random *rand.Rand
+	random map[string]*rand.Rand  // by purpose
 	pods   map[types.UID]*machine // every pod of the database that was ever started
 	db     *machine
 }
 
 func newModel(t *testing.T, seed uint64) *model {
-	m := &model{t: t, client: fake.NewClientset(), random: rand.New(rand.NewPCG(seed, 88)), pods: map[types.UID]*machine{}}
+	m := &model{t: t, client: fake.NewClientset(), seed: seed, random: map[string]*rand.Rand{}, pods: map[types.UID]*machine{}}
 	for i, name := range names {
 		m.machines = append(m.machines, &machine{name: name, freezer: &freezer{frozen: map[types.UID]bool{}}, heard: time.Now()})
 		m.must(m.client.Tracker().Add(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.NodeStatus{
@@ -113,11 +115,23 @@ func (m *model) set(x *machine, f faults) {
 	x.faults = f
 }
 
-func (m *model) chance() float64 { return locked(m, m.random.Float64) }
+// chance draws from a sequence of its own for each purpose. Goroutines that wake at the same fake instant run in any
+// order, so with one shared sequence the same seed would give each of them other numbers in each run.
+func (m *model) chance(purpose string) float64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.random[purpose] == nil {
+		m.random[purpose] = rand.New(rand.NewPCG(m.seed, uint64(crc32.ChecksumIEEE([]byte(purpose)))))
+	}
+	return m.random[purpose].Float64()
+}
 
 // around returns between a half and one and a half of mean.
-func (m *model) around(mean time.Duration) time.Duration {
-	return time.Duration(float64(mean) * (0.5 + m.chance()))
+func (m *model) around(purpose string, mean time.Duration) time.Duration {
+	if mean == 0 {
+		return 0
+	}
+	return time.Duration(float64(mean) * (0.5 + m.chance(purpose)))
 }
 
 func (m *model) machine(name string) *machine { return m.machines[slices.Index(names, name)] }
@@ -143,11 +157,12 @@ func (m *model) leader() *machine {
 }
 
 // exchange waits for a question and its answer over TCP, whose timeout doubles with each loss.
-func (m *model) exchange(ctx context.Context, from, to *machine) (retransmitted, ok bool) {
+func (m *model) exchange(ctx context.Context, topic string, from, to *machine) (retransmitted, ok bool) {
 	a, b := m.faultsOf(from), m.faultsOf(to)
-	took := time.Millisecond + m.around(a.cpu) + m.around(b.cpu)
+	purpose := fmt.Sprint(topic, " from ", from.name, " to ", to.name)
+	took := time.Millisecond + m.around(purpose, a.cpu) + m.around(purpose, b.cpu)
 	for range 2 {
-		for lost := 0; lost < 8 && m.chance() > (1-a.loss)*(1-b.loss); lost++ {
+		for lost := 0; lost < 8 && a.loss+b.loss > 0 && m.chance(purpose) > (1-a.loss)*(1-b.loss); lost++ {
 			took += retry.Exact(200*time.Millisecond, time.Minute, lost)
 			retransmitted = true
 		}
@@ -159,7 +174,7 @@ func (m *model) exchange(ctx context.Context, from, to *machine) (retransmitted,
 }
 
 func (m *model) ask(ctx context.Context, from, to *machine) (fitness.Answer, error) {
-	retransmitted, ok := m.exchange(ctx, from, to)
+	retransmitted, ok := m.exchange(ctx, "report", from, to)
 	monitor := locked(m, func() *fitness.Monitor { return to.monitor })
 	switch {
 	case !ok || m.faultsOf(to).atollFrozen:
@@ -182,7 +197,7 @@ func diskTrouble(f faults) fitness.Trouble {
 }
 
 func (m *model) askReplicator(ctx context.Context, from, to *machine, order fitness.Order) (fitness.Statement, error) {
-	_, ok := m.exchange(ctx, from, to)
+	_, ok := m.exchange(ctx, "replicator", from, to)
 	if !ok {
 		return fitness.Statement{}, ctx.Err()
 	}
@@ -215,7 +230,7 @@ func (m *model) newMonitor(x *machine, fence *failover.Fence) *fitness.Monitor {
 	disk.Work = func(ctx context.Context) fitness.Trouble {
 		m.await(ctx, x, func(f faults) bool { return f.flush >= time.Hour })
 		f := m.faultsOf(x)
-		retry.Sleep(ctx, m.around(f.flush))
+		retry.Sleep(ctx, m.around("flush on "+x.name, f.flush))
 		return diskTrouble(faults{diskFails: f.diskFails})
 	}
 	replicator := &fitness.Check{Within: 2 * s, Late: fitness.Trouble{Cause: "its replicator hangs", Symptom: true}}
@@ -225,8 +240,10 @@ func (m *model) newMonitor(x *machine, fence *failover.Fence) *fitness.Monitor {
 	}
 	return fitness.NewMonitor(fitness.Config{
 		Self: x.name, Quorum: func() bool { return true }, Stop: fence.Stop, Suspicion: func() fitness.Trouble { return fitness.Trouble{} },
-		Compute: func(ctx context.Context) { retry.Sleep(ctx, 20*time.Millisecond+m.around(m.faultsOf(x).cpu)) },
-		Disks:   []*fitness.Check{disk}, Services: []*fitness.Check{fence.Check(), replicator},
+		Compute: func(ctx context.Context) {
+			retry.Sleep(ctx, 20*time.Millisecond+m.around("computation on "+x.name, m.faultsOf(x).cpu))
+		},
+		Disks: []*fitness.Check{disk}, Services: []*fitness.Check{fence.Check(), replicator},
 		Servers: func() (servers []fitness.Server) {
 			for _, other := range m.machines {
 				node := m.node(other)
@@ -256,7 +273,7 @@ func (m *model) start(x *machine, startup time.Duration) {
 				return errors.New("no leader")
 			}
 			if leader != x {
-				m.exchange(ctx, x, leader)
+				m.exchange(ctx, "contact", x, leader)
 			}
 			return ctx.Err()
 		},

@@ -76,6 +76,9 @@ func Manual(t testing.TB, variable string) {
 	}
 }
 
+// Diagnostics is the line that a failed test logs before it describes the state of its nodes at length.
+const Diagnostics = "the state after the failure:"
+
 // logPressureOnFailure helps to tell a test that starved from one that found a bug.
 func logPressureOnFailure(t testing.TB) {
 	began := pressure.Read()
