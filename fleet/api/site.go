@@ -190,8 +190,10 @@ type SiteNode struct {
 	DiskID string `json:"diskID,omitempty"`
 	// Kernel is the version of the running kernel. Older sites do not report it.
 	Kernel string `json:"kernel,omitempty"`
-	// RebootPending is set while an update of the host waits for a reboot.
+	// RebootPending is set while an update of the host, or of runc, waits for a reboot.
 	RebootPending bool `json:"rebootPending,omitempty"`
+	// OlderRuncPods counts the pods that still use an older runc than the node's atoll has. Older sites do not report it.
+	OlderRuncPods int `json:"olderRuncPods,omitempty"`
 	// Taints lists the taints that keep pods off the node, as key=value:effect with commas. Kubernetes' own are left out.
 	Taints string `json:"taints,omitempty"`
 }

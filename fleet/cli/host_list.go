@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -26,6 +27,7 @@ type hostRow struct {
 	Kernel string    `json:"kernel,omitempty"`
 	// RebootPending is nil if the site cannot report it.
 	RebootPending *bool               `json:"rebootPending,omitempty"`
+	OlderRuncPods int                 `json:"olderRuncPods,omitempty"`
 	Update        *api.SiteHostUpdate `json:"update,omitempty"`
 	Note          string              `json:"note,omitempty"`
 }
@@ -67,7 +69,10 @@ func hostList(s Streams) *cli.Command {
 				return err
 			}
 			rows := hostRows(sites, c.Bool("reboot-pending"))
-			return printAs(s, c.String("output"), rows, func(w io.Writer) error { return printHosts(w, rows) })
+			return printAs(s, c.String("output"), rows, func(w io.Writer) error {
+				defer noteOlderRunc(s.Err, rows)
+				return printHosts(w, rows)
+			})
 		},
 	}
 }
@@ -82,7 +87,7 @@ func hostRows(sites []api.Site, onlyPending bool) []hostRow {
 		for _, n := range st.Nodes {
 			row := hostRow{Site: site.Name, Phase: st.Phase, Node: n.Name, Kernel: n.Kernel, Update: st.HostUpdate, Note: hostorder.WhySkipped(&site, true)}
 			if n.Name != "" && !st.Adopted && st.Capability >= wire.CapabilityTrade {
-				row.RebootPending = &n.RebootPending
+				row.RebootPending, row.OlderRuncPods = &n.RebootPending, n.OlderRuncPods
 			}
 			if n.RebootPending || !onlyPending {
 				rows = append(rows, row)
@@ -108,4 +113,18 @@ func printHosts(w io.Writer, rows []hostRow) error {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Site, cmp.Or(r.Node, "-"), cmp.Or(r.Kernel, "unknown"), reboot, r.Phase, cmp.Or(r.Note, update))
 	}
 	return table.Flush()
+}
+
+// noteOlderRunc stays out of the table, whose columns scripts read.
+func noteOlderRunc(w io.Writer, rows []hostRow) {
+	pods, nodes := 0, 0
+	for _, r := range rows {
+		if r.OlderRuncPods > 0 {
+			pods, nodes = pods+r.OlderRuncPods, nodes+1
+		}
+	}
+	if pods > 0 {
+		fmt.Fprintf(w, "An older runc still runs %s on %s. `atoll fleet host update` reboots those nodes in waves.\n",
+			prose.Count(pods, "pod"), prose.Count(nodes, "node"))
+	}
 }

@@ -70,6 +70,10 @@ func (n *Node) containerd() run.Component {
 	return daemon
 }
 
+func (n *Node) olderRunc() *containerd.OlderRunc {
+	return &containerd.OlderRunc{State: RunDir + "/containerd", Runc: filepath.Join(n.bundle.Paths().Bin, "runc")}
+}
+
 func (n *Node) runtimeClass() run.Component {
 	nodes := n.informers.Core().V1().Nodes().Informer()
 	return runtimeclass.Controller(containerd.NVIDIAHandler, nodes, n.asController.NodeV1().RuntimeClasses(), n.log)

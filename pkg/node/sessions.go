@@ -85,7 +85,8 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 	})
 	n.group.Add(s.Service)
 	s.hosts = &hostupdates.Service{Peers: n.peers, Site: s.site, Trade: n.verdict.Verdict}
-	s.hosts.Register(n.cfg, n.log)
+	s.hosts.Register(n.cfg, n.olderRunc().Pods, n.log)
+	n.advise(s.hosts.Notes)
 	n.group.Add(s.retirement.Component(retirement.Config{Node: n.cfg, Peers: n.peers, Site: s.site, Store: s.store.Load, Log: n.log}))
 	n.peers.Handle("POST "+sessions.PeerPath, peers.Servers, http.HandlerFunc(s.FromServer))
 	if box == nil {

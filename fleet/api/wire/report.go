@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -108,6 +109,7 @@ type Node struct {
 	DiskID        string `json:"diskID,omitempty"`
 	Kernel        string `json:"kernel,omitempty"`
 	RebootPending bool   `json:"rebootPending,omitempty"`
+	OlderRuncPods int    `json:"olderRuncPods,omitempty"`
 	Taints        string `json:"taints,omitempty"`
 }
 
@@ -176,6 +178,7 @@ func checkNodes(nodes []Node) error {
 		n.Kubelet, n.Atoll = clip(OneLine(n.Kubelet)), clip(OneLine(n.Atoll))
 		n.Arch, n.DiskPercent = clip(OneLine(n.Arch)), min(max(n.DiskPercent, 0), 100)
 		n.RootPercent, n.BootPercent = min(max(n.RootPercent, 0), 100), min(max(n.BootPercent, 0), 100)
+		n.OlderRuncPods = min(max(n.OlderRuncPods, 0), math.MaxUint16)
 		n.DiskFault, n.Taints = OneLine(n.DiskFault), OneLine(n.Taints)
 		n.Encryption, n.DiskID, n.Kernel = clip(OneLine(n.Encryption)), OneLine(n.DiskID), clip(OneLine(n.Kernel))
 		negative := slices.Min([]int64{n.CPU, n.Memory, n.UsedCPU, n.UsedMemory, int64(n.Pods)}) < 0

@@ -869,9 +869,16 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 					},
 					"rebootPending": {
 						SchemaProps: spec.SchemaProps{
-							Description: "RebootPending is set while an update of the host waits for a reboot.",
+							Description: "RebootPending is set while an update of the host, or of runc, waits for a reboot.",
 							Type:        []string{"boolean"},
 							Format:      "",
+						},
+					},
+					"olderRuncPods": {
+						SchemaProps: spec.SchemaProps{
+							Description: "OlderRuncPods counts the pods that still use an older runc than the node's atoll has. Older sites do not report it.",
+							Type:        []string{"integer"},
+							Format:      "int32",
 						},
 					},
 					"taints": {

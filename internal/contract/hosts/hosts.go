@@ -6,6 +6,9 @@ import "context"
 // RebootAnnotation is on a Node while its host waits for a reboot.
 const RebootAnnotation = "atoll.dev/reboot-pending"
 
+// OlderRuncAnnotation is the number of the Node's pods that still use the runc of an earlier release, if there are any.
+const OlderRuncAnnotation = "atoll.dev/older-runc-pods"
+
 // On a node from the installer stick, the script kernel-trial writes these files before atoll starts.
 const (
 	// KernelTrialFile exists while the node would fall back from the running kernel.

@@ -60,6 +60,7 @@ type Host struct {
 	KernelTrialFile, KernelFailedFile string // see package hosts
 	Boot                              func() string
 	RebootCommand                     func() ([]string, error)
+	OlderRuncPods                     func() int // may be nil
 	Log                               *slog.Logger
 
 	mu                 sync.Mutex
@@ -88,8 +89,15 @@ func (h *Host) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(h.Do(r.Context(), request)) // the leader asks again
 }
 
-// RebootPending reports whether the system asks for a reboot.
-func (h *Host) RebootPending() bool { return exists(h.RebootFile) }
+// RebootPending reports whether the system asks for a reboot, or a reboot would move pods to this release's runc.
+func (h *Host) RebootPending() bool { return exists(h.RebootFile) || h.olderRuncPods() > 0 }
+
+func (h *Host) olderRuncPods() int {
+	if h.OlderRuncPods == nil {
+		return 0
+	}
+	return h.OlderRuncPods()
+}
 
 func exists(name string) bool {
 	_, err := os.Stat(name)

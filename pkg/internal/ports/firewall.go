@@ -3,8 +3,12 @@ package ports
 import (
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strings"
 )
+
+// plainName matches the interface names that need no quotes in a shell.
+var plainName = regexp.MustCompile(`^[\w.-]+$`)
 
 // Firewall writes the commands that make a host's firewall pass a node's traffic.
 //
@@ -13,6 +17,8 @@ import (
 type Firewall struct {
 	APIPort  int
 	PodRange netip.Prefix
+	// Interface has the node's address. Without it, firewalld's default zone is assumed.
+	Interface string
 }
 
 // open returns the ports that other machines reach at the node's own addresses.
@@ -36,10 +42,16 @@ func (f Firewall) UFW() string {
 func (f Firewall) Firewalld() string {
 	toPods := fmt.Sprintf("--add-rich-rule='rule family=ipv4 destination address=%s accept'", f.PodRange)
 	var line strings.Builder
+	zone := ""
+	if plainName.MatchString(f.Interface) {
+		// The first command fails for an interface without a zone, which belongs to the default zone.
+		fmt.Fprintf(&line, "z=$(firewall-cmd --get-zone-of-interface=%s) || z=$(firewall-cmd --get-default-zone); ", f.Interface)
+		zone = "--zone=$z "
+	}
 	for _, arguments := range []string{
-		"--add-port=" + strings.Join(f.open(), " --add-port="),
+		zone + "--add-port=" + strings.Join(f.open(), " --add-port="),
 		"--zone=trusted --add-source=" + f.PodRange.String(),
-		toPods,
+		zone + toPods,
 		"--new-policy=atoll",
 		"--policy=atoll --add-ingress-zone=ANY",
 		"--policy=atoll --add-egress-zone=ANY",

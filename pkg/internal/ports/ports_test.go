@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -47,6 +48,21 @@ func TestFirewallCommands(t *testing.T) {
 		got := strings.Join(regexp.MustCompile(`\d+/(tcp|udp)`).FindAllString(commands, -1), " ")
 		if got != "80/tcp 443/tcp 7443/tcp 6443/udp 8472/udp 51820/udp 10270/udp 10250/tcp 10269/tcp" || !strings.Contains(commands, "172.20.0.0/16") {
 			t.Errorf("got %s", commands)
+		}
+	}
+}
+
+func TestFirewalldOpensPortsInTheZoneOfTheInterface(t *testing.T) {
+	const firewallCmd = `firewall-cmd() { case $1 in
+		--get-zone-of-interface=eth1) echo shop ;; --get-zone-of-interface=*) return 2 ;; --get-default-zone) echo public ;; *) echo "$*" ;;
+	esac; }; `
+	for name, want := range map[string]string{
+		"eth1": "--permanent --zone=shop --add-port=", "eth2": "--permanent --zone=public --add-port=", "a;b": "--permanent --add-port=",
+	} {
+		f := ports.Firewall{APIPort: 6443, PodRange: netip.MustParsePrefix("10.42.0.0/16"), Interface: name}
+		out, err := exec.Command("bash", "-c", firewallCmd+f.Firewalld()).CombinedOutput()
+		if err != nil || !strings.HasPrefix(string(out), want) {
+			t.Errorf("%s: %v\n%s", name, err, out)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -193,6 +194,7 @@ func NodeOf(n *corev1.Node) wire.Node {
 		Encryption: n.Annotations[diskkey.ModeAnnotation], DiskID: n.Annotations[diskkey.IDAnnotation], Kernel: n.Status.NodeInfo.KernelVersion,
 	}
 	box.RebootPending = n.Annotations[hosts.RebootAnnotation] != ""
+	box.OlderRuncPods, _ = strconv.Atoi(n.Annotations[hosts.OlderRuncAnnotation]) // none without the annotation
 	box.Taints = lastingTaints(n)
 	takeDisks(&box, n)
 	box.DiskFault = wire.OneLine(n.Annotations[fault.Disk])

@@ -159,7 +159,7 @@ func (c Config) plan(tables []*table, lan link) (grants map[*table][]placed, blo
 				case flow.grant != nil && !f.explicit && !t.Owned:
 					grants[t] = appendNew(grants[t], placed{*flow.grant, f.dropped})
 				case flow.name != "" && !slices.ContainsFunc(flow.packets, passes):
-					blocks = append(blocks, Block{t.describe(f.dropped.chain), flow.name, c.remedy(t, base), flow.need})
+					blocks = append(blocks, Block{t.describe(f.dropped.chain), flow.name, c.remedy(t, base, lan), flow.need})
 				}
 			}
 		}
@@ -188,9 +188,9 @@ func (t *table) hasOwner(lan link, pods netip.Prefix) bool {
 
 func (t *table) describe(chain string) string { return fmt.Sprintf("chain %s of table %s", chain, t) }
 
-func (c Config) remedy(t *table, base ruleset.BaseChain) string {
+func (c Config) remedy(t *table, base ruleset.BaseChain, lan link) string {
 	const run = "allow the ports of your Gateways, and run as root: "
-	commands := ports.Firewall{APIPort: c.APIPort, PodRange: c.PodRange}
+	commands := ports.Firewall{APIPort: c.APIPort, PodRange: c.PodRange, Interface: lan.name}
 	input := base.Hook == unix.NF_INET_LOCAL_IN
 	switch {
 	case t.Name == "firewalld":

@@ -4,6 +4,7 @@ package hostupdates
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"path/filepath"
@@ -16,11 +17,13 @@ import (
 	"github.com/atollhq/atoll/internal/contract/hosts"
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/internal/hostupdate"
 	"github.com/atollhq/atoll/pkg/internal/maintenance"
 	"github.com/atollhq/atoll/pkg/internal/peers"
 	"github.com/atollhq/atoll/pkg/internal/sessions"
+	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
@@ -35,15 +38,25 @@ type Service struct {
 }
 
 // Register makes the node answer its site's leader.
-func (s *Service) Register(cfg config.Config, log *slog.Logger) {
+func (s *Service) Register(cfg config.Config, olderRuncPods func() int, log *slog.Logger) {
 	dir := filepath.Join(cfg.DataDir, "agent")
 	s.Host = hostupdate.Host{
 		Command: cfg.HostUpdateCommand, Boot: hostupdate.Boot, RebootCommand: sessions.RebootCommand, RebootFile: hostupdate.RebootFile,
 		StateFile: filepath.Join(dir, "host-update.json"), LogFile: filepath.Join(dir, "logs", "host-update.log"),
 		KernelTrialFile: hosts.KernelTrialFile, KernelFailedFile: hosts.KernelFailedFile,
-		Log: log.With("component", "host-update"),
+		OlderRuncPods: olderRuncPods, Log: log.With("component", "host-update"),
 	}
 	s.Peers.Handle("POST "+hostupdate.PeerPath, peers.Servers, &s.Host)
+}
+
+// Notes says when an upgrade has not reached the node's pods.
+func (s *Service) Notes() []error {
+	count := s.OlderRuncPods()
+	if count == 0 {
+		return nil
+	}
+	return []error{remedy.Wrap(fmt.Errorf("an older runc, without this release's fixes, still runs %s", prose.Count(count, "pod")),
+		"reboot the node or replace its pods; `atoll fleet host update` reboots such nodes in waves")}
 }
 
 // Lead returns the steps for one term of this server as the leader.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/pkg/internal/podowner"
@@ -28,7 +29,18 @@ func mayShare(pod *corev1.Pod) bool {
 	case pod.Spec.RuntimeClassName != nil, len(pod.Spec.ResourceClaims) > 0:
 		return false
 	}
-	return !slices.ContainsFunc(pod.Spec.Volumes, mayHoldData)
+	containers := slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers)
+	return !slices.ContainsFunc(pod.Spec.Volumes, mayHoldData) && !slices.ContainsFunc(containers, mayUseDevice)
+}
+
+// mayUseDevice takes each resource with a domain for a device. A limit implies a request, which the API server adds.
+func mayUseDevice(c corev1.Container) bool {
+	for name := range c.Resources.Requests {
+		if strings.Contains(string(name), "/") {
+			return true
+		}
+	}
+	return c.SecurityContext != nil && ptr.Deref(c.SecurityContext.Privileged, false)
 }
 
 func mayHoldData(v corev1.Volume) bool {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	listers "k8s.io/client-go/listers/core/v1"
@@ -37,7 +38,14 @@ func TestPodsThatKeepTheirOwnShim(t *testing.T) {
 		"system":       func(p *corev1.Pod) { p.Namespace = "kube-system" },
 		"RuntimeClass": func(p *corev1.Pod) { p.Spec.RuntimeClassName = new("other") },
 		"device":       func(p *corev1.Pod) { p.Spec.ResourceClaims = []corev1.PodResourceClaim{{}} },
-		"opted out":    func(p *corev1.Pod) { p.Annotations = map[string]string{ownShim: "true"} },
+		"device by request": func(p *corev1.Pod) {
+			requests := corev1.ResourceList{"deviceclass.resource.kubernetes.io/scanner": resource.MustParse("1")}
+			p.Spec.Containers = []corev1.Container{{Resources: corev1.ResourceRequirements{Requests: requests}}}
+		},
+		"privileged": func(p *corev1.Pod) {
+			p.Spec.InitContainers = []corev1.Container{{SecurityContext: &corev1.SecurityContext{Privileged: new(true)}}}
+		},
+		"opted out": func(p *corev1.Pod) { p.Annotations = map[string]string{ownShim: "true"} },
 	} {
 		pod := replica("shop", "till", "1")
 		before := mayShare(pod)
