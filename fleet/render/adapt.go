@@ -106,6 +106,9 @@ func (w *work) finishBuilds() {
 		if slices.ContainsFunc(v.objects, limitsTradeCheck) || slices.ContainsFunc(v.objects, setsIngress) {
 			v.requires = max(v.requires, wire.CapabilityQuickChecks)
 		}
+		if v.helm.atSite && v.helm.durationFuncs {
+			v.requires = max(v.requires, wire.CapabilityDurationFuncs)
+		}
 		w.checkMetricRules(v)
 		for _, f := range v.warnings {
 			w.warnOf(w.forSource(v, f))

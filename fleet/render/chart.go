@@ -24,6 +24,7 @@ type helmResult struct {
 	atSite, siteOnly  bool
 	secretBytes       int // of the encrypted values
 	readsCapabilities bool
+	durationFuncs     bool // helmchart.Preview.NeedsDurationFuncs
 }
 
 // takeDocuments makes a variant's objects and hooks of a chart's output.

@@ -60,6 +60,7 @@ func (r *Renderer) renderChart(ctx context.Context, fleet *repo.Fleet, v *varian
 	v.helm.chart.APIVersions, v.helm.chart.Values = preview.APIVersions, asWritten(layers)
 	v.helm.siteOnly = preview.Generates || slices.ContainsFunc(layers, valuesLayer.encrypted)
 	v.helm.atSite = v.helm.siteOnly || preview.Varies
+	v.helm.durationFuncs = preview.NeedsDurationFuncs
 	r.checkPointers(ctx, v, c, request, preview.Output)
 	return takeDocuments(v, preview.Output)
 }

@@ -50,6 +50,8 @@ const (
 	CapabilityQuickChecks = 14
 	// CapabilityOrigins adds Desired.Origins. No bundle requires it.
 	CapabilityOrigins = CapabilityQuickChecks
+	// CapabilityDurationFuncs adds the duration functions of Helm 4.3 to the charts that a site renders.
+	CapabilityDurationFuncs = CapabilityQuickChecks
 
 	// Capability is the level of this binary.
 	Capability = CapabilityQuickChecks

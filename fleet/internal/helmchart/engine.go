@@ -1,9 +1,11 @@
 package helmchart
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"strings"
+	"text/template"
 
 	"helm.sh/helm/v4/pkg/chart/common"
 	commonutil "helm.sh/helm/v4/pkg/chart/common/util"
@@ -25,6 +27,7 @@ type pass struct {
 	generate generator
 	// check, if set, sees the chart with its enabled dependencies and its final values, before the templates run.
 	check func(*chart.Chart, Values) error
+	funcs template.FuncMap // in place of Helm's
 }
 
 // texts are what a chart gives.
@@ -52,6 +55,7 @@ func (p pass) run(spec *wire.Chart) (texts, error) {
 	capabilities := common.DefaultCapabilities.Copy()
 	capabilities.KubeVersion, capabilities.APIVersions = *version, spec.APIVersions
 	// Helm takes these from the build, so an upgrade would change the output. They stay as the first releases had them.
+	capabilities.HelmVersion.Version = "v4.2"
 	capabilities.HelmVersion.KubeClientVersion, capabilities.HelmVersion.GoVersion = "v1.37", "go1.26.8"
 	release := common.ReleaseOptions{
 		Name: spec.Release, Namespace: spec.Namespace, Revision: p.revision, IsInstall: !p.upgrade, IsUpgrade: p.upgrade,
@@ -67,8 +71,9 @@ func (p pass) run(spec *wire.Chart) (texts, error) {
 	}
 	funcs := boundedFuncs()
 	maps.Copy(funcs, generatingFuncs(p.generate))
+	maps.Copy(funcs, p.funcs)
 	funcs["lookup"] = p.lookup
-	rendered, err := engine.Engine{CustomTemplateFuncs: funcs}.Render(c, top)
+	rendered, err := engine.Engine{CustomTemplateFuncs: funcs}.RenderWithContext(context.Background(), c, top)
 	maps.DeleteFunc(rendered, func(name, _ string) bool { return strings.HasSuffix(name, "NOTES.txt") })
 	return texts{templates: rendered, crds: c.CRDObjects()}, err
 }

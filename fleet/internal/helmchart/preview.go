@@ -34,6 +34,8 @@ type Preview struct {
 	Varies bool `json:"varies,omitempty"`
 	// ReadsCapabilities reports that the output may depend on the Kubernetes version.
 	ReadsCapabilities bool `json:"readsCapabilities,omitempty"`
+	// NeedsDurationFuncs reports that Helm 4.2 cannot render the chart.
+	NeedsDurationFuncs bool `json:"needsDurationFuncs,omitempty"`
 	// Words are the domain-like words of the chart's source, among which are the API groups that it can ask for.
 	Words []string `json:"words,omitempty"`
 	// Defaults are the values of the chart itself, as JSON.
@@ -85,6 +87,8 @@ func (r *Request) Render() (*Preview, error) {
 		Documents: append(crds.Documents, own.Documents...), Problems: append(crds.Problems, own.Problems...),
 		Warnings: slices.Concat(warnings, crds.Warnings, own.Warnings),
 	}
+
+	p.NeedsDurationFuncs = needsDurationFuncs(c, text, &spec, first)
 
 	changes := func(again pass) bool {
 		again.lookup = first.lookup
