@@ -27,6 +27,7 @@ import (
 	getter "github.com/hashicorp/go-getter/v2"
 
 	"github.com/atollhq/atoll/fleet/internal/team"
+	"github.com/atollhq/atoll/fleet/internal/unpack"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -61,6 +62,7 @@ type Fetcher struct {
 	client *http.Client
 	limits Limits
 	behind Behind
+	runner unpack.Runner
 	mu     sync.Mutex // one fetch after the other: they are rare, and the line is shared
 
 	failedMu sync.Mutex
@@ -201,11 +203,12 @@ func (f *Fetcher) fetch(ctx context.Context, source, final string, maxBytes int6
 		return err
 	}
 	defer os.RemoveAll(temporary)
-	all := getter.LimitedDecompressors(f.limits.Files, f.limits.Unpacked)
-	all["zip"] = checkedZip{all["zip"]}
+	all := map[string]getter.Decompressor{}
+	var unpackErr error
 	allowed := map[string]getter.Decompressor{}
 	var fetched []byte
 	for _, kind := range kinds() {
+		all[kind] = decompressor{ctx, f, kind, &unpackErr}
 		allowed[kind] = all[kind]
 		if f.behind != nil {
 			allowed[kind] = reading{all[kind], &fetched}
@@ -225,7 +228,7 @@ func (f *Fetcher) fetch(ctx context.Context, source, final string, maxBytes int6
 			if limit.exceeded {
 				return limit.err()
 			}
-			return explain(err)
+			return cmp.Or(unpackErr, explain(err))
 		}
 	}
 	if err := check(unpacked, f.limits); err != nil {
@@ -280,9 +283,6 @@ func explain(err error) error {
 	var sum *getter.ChecksumError
 	if errors.As(err, &sum) {
 		return remedy.Wrap(fmt.Errorf("its checksum is sha256:%x", sum.Actual), "if the file was changed with reason, write this checksum; if not, ask who changed it")
-	}
-	if errors.Is(err, errZipEntry) {
-		return remedy.Wrap(err, "pack the zip file again, with Deflate and without a password")
 	}
 	text := strings.ReplaceAll(err.Error(), "\n", " ")
 	return errors.New(strings.Join(strings.Fields(text), " ")) // go-getter's lists of tries have lines of their own

@@ -1,6 +1,7 @@
 package git
 
 import (
+	"context"
 	"io"
 
 	"github.com/go-git/go-git/v5/plumbing/storer"
@@ -13,7 +14,7 @@ func ReadPack(pack io.Reader, dir string, limits Limits) (storer.EncodedObjectSt
 	if err != nil {
 		return nil, err
 	}
-	if err := new(Server).fill(q, pack, limits.withDefaults()); err != nil {
+	if err := new(Server).fill(context.Background(), q, pack, limits.withDefaults()); err != nil {
 		return nil, err
 	}
 	return q.objects(), nil

@@ -29,6 +29,7 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/object"
 	"github.com/go-git/go-git/v5/plumbing/storer"
 
+	"github.com/atollhq/atoll/fleet/internal/unpack"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -131,6 +132,8 @@ type Config struct {
 	Keep   func(ctx context.Context, repo, folder string, old, refs []byte) error
 	Limits Limits
 	Log    *slog.Logger
+	// Unpack, when set, checks and indexes the packs of pushes and pulls in a worker process.
+	Unpack unpack.Runner
 }
 
 // Server serves all repositories of a folder.

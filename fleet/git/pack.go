@@ -23,8 +23,8 @@ import (
 )
 
 // fill takes a pack from the network: to disk, never longer than allowed, then looked through before anything is unpacked, then indexed.
-func (s *Server) fill(q *quarantine, r io.Reader, limits Limits) error {
-	path := filepath.Join(q.dir, "incoming")
+func (s *Server) fill(ctx context.Context, q *quarantine, r io.Reader, limits Limits) error {
+	path := filepath.Join(q.dir, incomingFile)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_EXCL, 0o600)
 	if err != nil {
 		return fmt.Errorf("take the pack: %w", err)
@@ -35,14 +35,7 @@ func (s *Server) fill(q *quarantine, r io.Reader, limits Limits) error {
 	}
 	s.unpacking.Lock()
 	defer s.unpacking.Unlock()
-	count, err := measure(f, limits)
-	if err != nil {
-		return err
-	}
-	if count == 0 {
-		return nil // all objects are there already
-	}
-	return q.index(f, path)
+	return s.cfg.Unpack.Do(ctx, indexJob{*q, limits})
 }
 
 var (
@@ -110,45 +103,47 @@ func shortError(err error) error {
 }
 
 // measure adds up what unpacking would cost, without doing it.
-func measure(f *os.File, limits Limits) (count int, err error) {
+func measure(f *os.File, limits Limits) (count int, deltas map[int64]*packfile.ObjectHeader, err error) {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	scan := packfile.NewScanner(f)
 	_, n, err := scan.Header()
 	if err != nil {
-		return 0, fmt.Errorf("read the pack: %w", err)
+		return 0, nil, fmt.Errorf("read the pack: %w", err)
 	}
 	if int64(n) > int64(limits.Objects) {
-		return 0, remedy.Wrap(fmt.Errorf("the pack has %d objects, more than %d", n, limits.Objects), "push a repository of manifests, without the history of others")
+		return 0, nil, remedy.Wrap(fmt.Errorf("the pack has %d objects, more than %d", n, limits.Objects), "push a repository of manifests, without the history of others")
 	}
 	total := int64(0)
+	deltas = map[int64]*packfile.ObjectHeader{}
 	for range n {
 		h, err := scan.NextObjectHeader()
 		if err != nil {
-			return 0, fmt.Errorf("read the pack: %w", err)
+			return 0, nil, fmt.Errorf("read the pack: %w", err)
 		}
 		size := h.Length
 		if size > limits.ObjectBytes {
-			return 0, tooLarge(size, limits)
+			return 0, nil, tooLarge(size, limits)
 		}
 		head := &headWriter{}
 		if _, _, err := scan.NextObject(head); err != nil {
-			return 0, fmt.Errorf("read the pack: %w", err)
+			return 0, nil, fmt.Errorf("read the pack: %w", err)
 		}
 		if h.Type == plumbing.OFSDeltaObject || h.Type == plumbing.REFDeltaObject {
+			deltas[h.Offset] = h
 			if size, err = head.target(); err != nil {
-				return 0, err
+				return 0, nil, err
 			}
 		}
 		if size > limits.ObjectBytes {
-			return 0, tooLarge(size, limits)
+			return 0, nil, tooLarge(size, limits)
 		}
-		if total += size; total > limits.TotalBytes {
-			return 0, fmt.Errorf("the pack holds more than %d MiB", limits.TotalBytes>>20)
+		if total += max(size, h.Length); total > limits.TotalBytes {
+			return 0, nil, fmt.Errorf("the pack holds more than %d MiB", limits.TotalBytes>>20)
 		}
 	}
-	return int(n), nil
+	return int(n), deltas, nil
 }
 
 func tooLarge(size int64, limits Limits) error {
@@ -241,6 +236,12 @@ func (s *Server) newChecker(ctx context.Context, repo *repository, push Push, q 
 	return c
 }
 
+// maxParsedBytes bounds a commit, tree or tag, even in a pull that allows larger files.
+const maxParsedBytes = 8 << 20
+
+var errTooManyEntries = remedy.Wrap(fmt.Errorf("a commit has more than %d files and directories", maxTreeEntries),
+	"keep only manifests in the repository")
+
 type pending struct {
 	hash  plumbing.Hash
 	kind  plumbing.ObjectType
@@ -270,6 +271,10 @@ func (c *checker) tip(u Update) error {
 			return err
 		}
 		stack = append(stack, more...)
+		// Only the commits of the pack and the entries along one path wait here, but a few deltas make many large trees.
+		if len(stack) > c.limits.Objects+maxTreeEntries {
+			return errTooManyEntries
+		}
 	}
 	return nil
 }
@@ -297,6 +302,10 @@ func (c *checker) check(p pending) ([]pending, error) {
 	o, err := c.push.EncodedObject(p.kind, p.hash)
 	if err != nil {
 		return nil, fmt.Errorf("%s names %s %s, which was not sent", p.from, p.kind, p.hash)
+	}
+	if o.Type() != plumbing.BlobObject && o.Size() > maxParsedBytes {
+		return nil, remedy.Wrap(fmt.Errorf("%s %s has more than %d MiB", o.Type(), p.hash, maxParsedBytes>>20),
+			"remove that object from the history")
 	}
 	switch o.Type() {
 	case plumbing.CommitObject:

@@ -118,7 +118,7 @@ func (s *Server) fetch(ctx context.Context, name string, remote Remote, noHistor
 	if err != nil {
 		return push, nil, err
 	}
-	if err = s.fill(q, pack, limits); err == nil {
+	if err = s.fill(ctx, q, pack, limits); err == nil {
 		if noHistory && lacksParent(repo, q, want) {
 			push.shallow = want
 		}

@@ -114,7 +114,7 @@ func (s *Server) receive(w http.ResponseWriter, r *http.Request, name, user stri
 	defer finish()
 	var q *quarantine
 	if err == nil {
-		q, err = s.takePack(name, push, packets.r)
+		q, err = s.takePack(ctx, name, push, packets.r)
 	}
 	if q != nil {
 		defer q.remove()
@@ -203,14 +203,14 @@ func oneLine(err error) string {
 }
 
 // takePack brings the pack of a push into quarantine. A push that only deletes has none, and the result is nil.
-func (s *Server) takePack(name string, push Push, r io.Reader) (*quarantine, error) {
+func (s *Server) takePack(ctx context.Context, name string, push Push, r io.Reader) (*quarantine, error) {
 	for _, u := range push.Updates {
 		if u.New != "" {
 			q, err := newQuarantine(filepath.Join(s.dir(name), quarantineFolder))
 			if err != nil {
 				return nil, err
 			}
-			return q, s.fill(q, r, s.cfg.Limits)
+			return q, s.fill(ctx, q, r, s.cfg.Limits)
 		}
 	}
 	return nil, nil

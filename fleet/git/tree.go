@@ -57,10 +57,11 @@ func (t *treeFS) load(dir *node, hash plumbing.Hash, depth int, budget *int) err
 	if err != nil {
 		return fmt.Errorf("read folder %s: %w", dir.name, err)
 	}
+	*budget -= len(tree.Entries) // at once, because the entries of every level stay in memory during the descent
+	if *budget < 0 {
+		return fmt.Errorf("more than %d files", maxTreeEntries)
+	}
 	for _, e := range tree.Entries {
-		if *budget--; *budget < 0 {
-			return fmt.Errorf("more than %d files", maxTreeEntries)
-		}
 		if err := checkName(e.Name); err != nil {
 			return err
 		}

@@ -124,6 +124,9 @@ func (h *Hub) newParts(ctx context.Context) (*parts, error) {
 	p.logins = h.newSSO(p)
 	p.users = auth.NewTokens(h.sites, p.logins)
 	h.wireReplicas(p)
+	if len(h.cfg.Render) > 0 {
+		p.workers = render.NewWorkers(h.cfg.Render, h.cfg.RenderLimits)
+	}
 	if p.sources, err = h.openSources(p); err != nil {
 		return nil, err
 	}
@@ -198,9 +201,6 @@ func (h *Hub) wireReplicas(p *parts) {
 
 // wireReleases builds the path from a commit to the sites' desired state.
 func (h *Hub) wireReleases(p *parts) error {
-	if len(h.cfg.Render) > 0 {
-		p.workers = render.NewWorkers(h.cfg.Render, h.cfg.RenderLimits)
-	}
 	cfg := h.releaseConfig(p, p.sources)
 	if err := h.wireRegions(p, &cfg); err != nil {
 		return err
@@ -258,7 +258,7 @@ func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release
 func (h *Hub) openSources(p *parts) (*source.Sources, error) {
 	cfg := source.Config{
 		GitDir: h.paths.git, ArchiveDir: h.paths.archives, Objects: p.objects, Gate: p.gate, Audit: p.audit.Record, Log: h.log,
-		Parent: h.cfg.Parent.URL, Charts: source.Charts(p.ownRegistry),
+		Parent: h.cfg.Parent.URL, Charts: source.Charts(p.ownRegistry), Unpack: p.workers.Unpack,
 	}
 	if p.elector != nil {
 		cfg.StoreRepository, cfg.SharedArchives = p.elector.StoreRepository, ha.NewArchives(h.sites)

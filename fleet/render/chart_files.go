@@ -8,10 +8,12 @@ import (
 	"sort"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/chartpackage"
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
 	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/render/internal/chartfiles"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // chartSource is a chart with its text decoded. Sites get these files too, so older sites read the same text.
@@ -23,20 +25,26 @@ type chartSource struct {
 	pointers repo.Findings
 }
 
-func readChart(v *variant) (c chartSource, err error) {
+func (r *Renderer) readChart(v *variant) (c chartSource, _ repo.Findings) {
 	var skip []string
 	if v.path == v.app.Dir && v.app.Archive == nil {
 		skip = append(skip, path.Base(v.app.File))
 	}
 	files, err := helmchart.ReadDir(v.files, v.path, skip...)
 	if err != nil {
-		return c, err
+		return c, repo.Findings{engineFinding(v.app, err)}
+	}
+	if !r.Accepted { // a released chart has only Helm's limits
+		name, err := chartpackage.Check(files)
+		if err != nil {
+			return c, repo.Findings{{File: templatePath(v, "chart/"+name), Text: err.Error(), Try: remedy.Of(err)}}
+		}
 	}
 	c.files, err = chartfiles.Rewrite(files, func(name string, data []byte) []byte {
 		check, list := textfile.Pointer, &c.pointers
 		if chartfiles.IsParsed(name) {
 			data, check, list = textfile.Decode(data), textfile.Check, &c.unreadable
-		} else if chartfiles.IsPackage(name) {
+		} else if chartpackage.IsDependency(name) {
 			list = &c.unreadable
 		}
 		if p := check(data); p != nil {
@@ -44,7 +52,10 @@ func readChart(v *variant) (c chartSource, err error) {
 		}
 		return data
 	})
-	return c, err
+	if err != nil {
+		return c, repo.Findings{engineFinding(v.app, err)}
+	}
+	return c, nil
 }
 
 // explain adds to the findings of a failed rendering the causes that Helm does not name.

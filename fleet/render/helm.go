@@ -21,11 +21,11 @@ import (
 // buildHelm renders a chart as `helm install` would on a site of the fleet. A chart whose output differs by site gives a
 // preview here, and travels in the bundle.
 func (r *Renderer) buildHelm(ctx context.Context, fleet *repo.Fleet, v *variant) repo.Findings {
-	c, err := readChart(v)
-	if err != nil {
-		return repo.Findings{engineFinding(v.app, err)}
+	c, findings := r.readChart(v)
+	if len(findings) > 0 {
+		return findings
 	}
-	findings := r.renderChart(ctx, fleet, v, c)
+	findings = r.renderChart(ctx, fleet, v, c)
 	if len(findings) > 0 {
 		return c.explain(findings)
 	}
@@ -86,9 +86,9 @@ func (r *Renderer) readChartRequest(ctx context.Context, fleet *repo.Fleet, v *v
 	if len(findings) > 0 {
 		return request, nil, findings
 	}
-	c, err := readChart(v)
-	if err != nil {
-		return request, nil, repo.Findings{engineFinding(v.app, err)}
+	c, findings := r.readChart(v)
+	if len(findings) > 0 {
+		return request, nil, findings
 	}
 	if unreadable, overLimit := checkChartYAML(v, c.files); overLimit && !r.Accepted {
 		return request, nil, unreadable

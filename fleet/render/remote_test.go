@@ -37,7 +37,7 @@ func (r *referring) write(files map[string]string) {
 
 // renderer has an empty cache each time, as a hub has that sees a lock for the first time.
 func (r *referring) renderer() *render.Renderer {
-	return &render.Renderer{Workers: r.workers, Remote: fetch.New(fetch.Config{Dir: r.t.TempDir(), Hosts: func(context.Context) ([]fetch.Host, error) {
+	return &render.Renderer{Workers: r.workers, Remote: fetch.New(fetch.Config{Dir: r.t.TempDir(), Unpack: r.workers.Unpack, Hosts: func(context.Context) ([]fetch.Host, error) {
 		return []fetch.Host{{Name: r.origin.Host, CA: r.origin.CA}}, nil
 	}})}
 }

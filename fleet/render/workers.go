@@ -39,6 +39,7 @@ type Workers struct {
 	runaways runaways
 	// The queues bound the memory of all workers. Teams cannot fill the platform's, and no new commit that of the releases.
 	teams, platform, released chan struct{}
+	unpacking                 chan struct{}
 }
 
 // NewWorkers starts nothing yet. command must start the same binary, and make it call Serve.
@@ -47,7 +48,7 @@ func NewWorkers(command []string, limits Limits) *Workers {
 	return &Workers{
 		pool:   worker.Pool{Command: command, Types: copiedTypes(), Keep: 1}, // a start costs more than a small push
 		limits: Limits{cmp.Or(limits.MemoryBytes, DefaultMemoryBytes), cmp.Or(limits.StepTime, DefaultStepTime)},
-		teams:  queue(), platform: queue(), released: queue(),
+		teams:  queue(), platform: queue(), released: queue(), unpacking: queue(),
 	}
 }
 

@@ -4,11 +4,16 @@ import (
 	"context"
 	"io"
 	"io/fs"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/lru"
 
+	"github.com/atollhq/atoll/fleet/archive"
+	"github.com/atollhq/atoll/fleet/git"
+	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/internal/team"
+	"github.com/atollhq/atoll/fleet/internal/unpack"
 	"github.com/atollhq/atoll/fleet/render/internal/worker"
 	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
@@ -23,6 +28,8 @@ func Serve(in io.Reader, out io.Writer) error {
 			return j.run(s, sites), nil
 		case *renderJob:
 			return j.run(s, passed), nil
+		case unpack.Job:
+			return nil, j.Run()
 		}
 		return job.(worker.JSONJob).Run(runEngine)
 	})
@@ -33,6 +40,9 @@ func copiedTypes() []any {
 	types := []any{loadJob{}, &renderJob{}, jobResult{}, activity{}, imageFuncs{}, &secrets.ValueError{}, labels.Everything(), labels.Nothing()}
 	for _, view := range repo.FileViews() {
 		types = append(types, view)
+	}
+	for _, job := range slices.Concat(archive.Jobs(), fetch.Jobs(), git.Jobs()) {
+		types = append(types, job)
 	}
 	return types
 }

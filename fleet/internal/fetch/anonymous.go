@@ -17,7 +17,7 @@ const maxAnonymousBytes = 256 << 20
 // own downloads in dir. It sends no credential, and calls a host that is not configured only at a public address.
 func (f *Fetcher) Anonymous(dir string) *Fetcher {
 	anonymous := New(Config{
-		Dir: dir, Shared: storeOf{f}, Offline: f.cfg.Offline, HubCharts: f.cfg.HubCharts,
+		Dir: dir, Shared: storeOf{f}, Offline: f.cfg.Offline, HubCharts: f.cfg.HubCharts, Unpack: f.cfg.Unpack,
 		HostsHint: f.cfg.HostsHint + "; only a push or a plan with --trusted uses logins and keys",
 		Hosts: func(ctx context.Context) (hosts []Host, err error) {
 			if f.cfg.Hosts == nil {

@@ -26,6 +26,7 @@ import (
 	"oras.land/oras-go/v2/registry/remote/auth"
 
 	"github.com/atollhq/atoll/fleet/internal/lockfile"
+	"github.com/atollhq/atoll/fleet/internal/unpack"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -66,6 +67,8 @@ type Config struct {
 	RegistryLogin auth.CredentialFunc
 	// HubCharts is set in a hub.
 	HubCharts HubCharts
+	// Unpack runs the jobs that unpack downloads. It is set in a hub.
+	Unpack unpack.Runner
 	// SSHAgent lets SSH use the user's agent and known_hosts file for a host that has no key in Hosts.
 	SSHAgent bool
 	// Personal means that Hosts are the user's own, so they serve any team's files.

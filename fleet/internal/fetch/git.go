@@ -15,7 +15,6 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
 	"github.com/go-git/go-git/v5/plumbing/transport"
 
-	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/internal/gitclient"
 	"github.com/atollhq/atoll/fleet/internal/lockfile"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -153,14 +152,8 @@ func (f *Fetcher) downloadPack(ctx context.Context, repository string, commit pl
 			return err
 		}
 		defer func() { _ = pack.Close() }() // only read
-		return f.withScratch(func(dir string) error {
-			objects, err := git.ReadPack(pack, dir, git.Limits{PackBytes: maxPackBytes, ObjectBytes: 100 << 20, TotalBytes: 2 << 30, Objects: 500_000})
-			if err != nil {
-				return remedy.Wrap(err, "if the repository is too large, name one of its release files by URL, or copy the base into the fleet repository")
-			}
-			data, err = snapshot(objects, commit)
-			return err
-		})
+		data, err = f.snapshotOfPack(ctx, pack, commit)
+		return err
 	})
 	return data, err
 }

@@ -65,11 +65,7 @@ func (f *Fetcher) hubChart(ctx context.Context, repository string, pin lockfile.
 		if err != nil {
 			return nil, err
 		}
-		if _, err := openPackage(data); err != nil { // Helm's message could name the files of an image's layer
-			return nil, remedy.Wrap(errors.New("the digest in fleet.lock is not that of a packaged chart"),
-				"run `atoll fleet lock --update` and commit fleet.lock")
-		}
-		return data, nil
+		return data, f.cfg.Unpack.Do(ctx, chartJob{data})
 	}})
 }
 

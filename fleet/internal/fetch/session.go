@@ -1,7 +1,6 @@
 package fetch
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"helm.sh/helm/v4/pkg/chart/loader/archive"
 
+	"github.com/atollhq/atoll/fleet/internal/chartpackage"
 	"github.com/atollhq/atoll/fleet/internal/lockfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -109,8 +109,10 @@ func (s *Session) Chart(ctx context.Context, ref lockfile.ChartRef) (Package, er
 }
 
 func openPackage(data []byte) (Package, error) {
-	files, err := archive.LoadArchiveFiles(bytes.NewReader(data))
-	if err != nil {
+	files, err := chartpackage.Open(data)
+	if errors.Is(err, chartpackage.ErrLimit) {
+		return Package{}, err
+	} else if err != nil {
 		return Package{}, fmt.Errorf("the download is not a packaged chart: %w", err)
 	}
 	for _, f := range files {

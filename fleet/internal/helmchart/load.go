@@ -22,11 +22,9 @@ import (
 	"helm.sh/helm/v4/pkg/ignore"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/chartpackage"
 	"github.com/atollhq/atoll/fleet/internal/textfile"
 )
-
-// maxFileBytes is the limit of Helm 4.2, with which older sites render.
-const maxFileBytes = 5 << 20
 
 // Values are a chart's values as Helm parses them.
 type Values = map[string]any
@@ -80,8 +78,8 @@ func readFile(files fs.FS, name string) ([]byte, error) {
 		return nil, err
 	case !info.Mode().IsRegular():
 		return nil, fmt.Errorf("%s is not a regular file", name)
-	case info.Size() > maxFileBytes:
-		return nil, fmt.Errorf("%s has more than %d bytes, which is the limit for a file of a chart", name, maxFileBytes)
+	case info.Size() > chartpackage.MaxFileBytes:
+		return nil, fmt.Errorf("%s has more than %d bytes, which is the limit for a file of a chart", name, chartpackage.MaxFileBytes)
 	}
 	return fs.ReadFile(files, name)
 }

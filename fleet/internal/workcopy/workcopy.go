@@ -20,6 +20,11 @@ const MaxBytes = 32 << 20
 // maxEntries bounds files and directories together. Package repo has the same kind of limit, but skips hidden names.
 const maxEntries = 2 * repo.MaxFiles
 
+// entrySignature begins each entry in the directory of a ZIP archive.
+const entrySignature = "PK\x01\x02"
+
+var errTooManyEntries = fmt.Errorf("read the working copy: more than %d files and directories", maxEntries)
+
 // Pack takes repo.Fleet.Files, in which the permitted symbolic links are resolved. Other links are left out: an
 // untrusted branch could point one at the credentials of the CI job. So are .git and the hidden directories at the top.
 // Hidden files are packed, because Helm reads .helmignore and kustomize may read .env.
@@ -62,6 +67,10 @@ func Pack(files fs.FS) ([]byte, error) {
 
 // Open checks the limits, and returns the files. archive/zip refuses to read more of a file than its header declares.
 func Open(packed []byte) (fs.FS, error) {
+	// archive/zip holds the whole directory in memory, whatever count the archive declares.
+	if bytes.Count(packed, []byte(entrySignature)) > maxEntries {
+		return nil, errTooManyEntries
+	}
 	archive, err := zip.NewReader(bytes.NewReader(packed), int64(len(packed)))
 	if err != nil {
 		return nil, fmt.Errorf("read the working copy: %w", err)
@@ -79,7 +88,7 @@ func Open(packed []byte) (fs.FS, error) {
 			entries[at] = true
 		}
 		if len(entries) > maxEntries {
-			return nil, fmt.Errorf("read the working copy: more than %d files and directories", maxEntries)
+			return nil, errTooManyEntries
 		}
 	}
 	return archive, nil

@@ -75,3 +75,11 @@ func FuzzOpen(f *testing.F) {
 		}
 	})
 }
+
+func TestEntriesAreCountedBeforeTheDirectoryIsRead(t *testing.T) {
+	// This is no archive, so an error about the number shows that archive/zip has not seen it.
+	_, err := workcopy.Open(bytes.Repeat([]byte("PK\x01\x02"), 2*repo.MaxFiles+1))
+	if err == nil || !strings.Contains(err.Error(), "more than 100000 files") {
+		t.Error(err)
+	}
+}

@@ -40,6 +40,7 @@ func (s *Sources) Anonymous() (*Anonymous, error) {
 	}
 	a := &Anonymous{Remotes: s.remotes.Anonymous(dir), dir: dir, stored: Fetched{Dir: s.cfg.ArchiveDir}, asked: map[string]bool{}}
 	a.archives = archive.New(dir, a.Remotes.Client(), archive.Limits{Unpacked: maxNewArchiveBytes})
+	a.archives.SetRunner(s.cfg.Unpack)
 	a.archives.SetBehind(fetch.ReadOnly(s.cfg.SharedArchives))
 	return a, nil
 }

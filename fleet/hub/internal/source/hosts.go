@@ -21,7 +21,7 @@ const hostSecretType = "fleet.atoll.dev/host"
 // newRemoteFetcher keeps pinned content beside the archives, so that backups and hub replicas treat both alike.
 func newRemoteFetcher(cfg Config) *fetch.Fetcher {
 	return fetch.New(fetch.Config{
-		Dir: cfg.ArchiveDir, Shared: cfg.SharedArchives, HubCharts: cfg.Charts,
+		Dir: cfg.ArchiveDir, Shared: cfg.SharedArchives, HubCharts: cfg.Charts, Unpack: cfg.Unpack,
 		HostsHint: "at the hub, in a Secret of type " + hostSecretType + " in namespace " + objects.SecretsNamespace,
 		Hosts: func(ctx context.Context) ([]fetch.Host, error) {
 			list, err := cfg.Objects.SecretsOfType(ctx, hostSecretType)

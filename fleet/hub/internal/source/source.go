@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/fetch"
+	"github.com/atollhq/atoll/fleet/internal/unpack"
 	"github.com/atollhq/atoll/fleet/pull"
 )
 
@@ -50,6 +51,8 @@ type Config struct {
 	SharedArchives  archive.Behind
 	// Charts reads the hub's own registry. It may be nil.
 	Charts fetch.HubCharts
+	// Unpack runs the jobs that unpack packs, archives and charts.
+	Unpack unpack.Runner
 	// Parent is the URL of the hub that supplies the default source, if this hub is a region.
 	Parent string
 	Log    *slog.Logger
@@ -71,7 +74,7 @@ type Sources struct {
 func Open(cfg Config) (*Sources, error) {
 	s := &Sources{cfg: cfg, remotes: newRemoteFetcher(cfg)}
 	server := git.Config{
-		Dir: cfg.GitDir, Authorize: s.authorize, Released: s.releasedRef, Log: cfg.Log,
+		Dir: cfg.GitDir, Authorize: s.authorize, Released: s.releasedRef, Unpack: cfg.Unpack, Log: cfg.Log,
 		Hooks: git.Hooks{PreReceive: s.preReceive, PostReceive: s.postReceive},
 	}
 	if cfg.StoreRepository != nil {
@@ -88,6 +91,7 @@ func Open(cfg Config) (*Sources, error) {
 		return nil, err
 	}
 	s.archives = archive.New(cfg.ArchiveDir, s.remotes.Client(), archive.Limits{})
+	s.archives.SetRunner(cfg.Unpack)
 	if cfg.SharedArchives != nil {
 		s.archives.SetBehind(cfg.SharedArchives)
 	}

@@ -6,7 +6,6 @@
 package chartdeps
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,11 +15,11 @@ import (
 	"strings"
 
 	"github.com/Masterminds/semver/v3"
-	"helm.sh/helm/v4/pkg/chart/loader/archive"
 	chart "helm.sh/helm/v4/pkg/chart/v2"
 	"helm.sh/helm/v4/pkg/ignore"
 	"sigs.k8s.io/yaml"
 
+	"github.com/atollhq/atoll/fleet/internal/chartpackage"
 	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/internal/lockfile"
 	"github.com/atollhq/atoll/fleet/internal/textfile"
@@ -227,14 +226,14 @@ func vendored(files fs.FS, dir string) map[string]bool {
 }
 
 func packagedChartYAML(files fs.FS, name string) []byte {
-	if info, err := fs.Stat(files, name); err != nil || info.Size() > archive.MaxDecompressedFileSize {
+	if info, err := fs.Stat(files, name); err != nil || info.Size() > chartpackage.MaxFileBytes {
 		return nil
 	}
 	data, err := fs.ReadFile(files, name)
 	if err != nil {
 		return nil
 	}
-	content, _ := archive.LoadArchiveFiles(bytes.NewReader(data)) // Helm's loader reports a damaged package
+	content, _ := chartpackage.Open(data) // the rendering reports a package that is damaged or too large
 	for _, f := range content {
 		if f.Name == "Chart.yaml" {
 			return f.Data

@@ -10,31 +10,24 @@ import (
 	"regexp"
 	"slices"
 
-	"helm.sh/helm/v4/pkg/chart/loader/archive"
-
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/chartpackage"
 	"github.com/atollhq/atoll/fleet/internal/helmchart"
 )
 
 // maxDepth bounds packages inside packages. Deeper ones reach Helm as they are.
 const maxDepth = 8
 
-var (
-	packaged = regexp.MustCompile(`^(charts/[^/]+/)*charts/[^/_.][^/]*\.tgz$`)
-	parsed   = regexp.MustCompile(
-		`^(charts/[^/]+/)*((Chart|requirements)\.(yaml|lock)|values\.(yaml|schema\.json)|templates/.*|crds/.*\.(?i:ya?ml|json))$`)
-)
+var parsed = regexp.MustCompile(
+	`^(charts/[^/]+/)*((Chart|requirements)\.(yaml|lock)|values\.(yaml|schema\.json)|templates/.*|crds/.*\.(?i:ya?ml|json))$`)
 
 // IsParsed reports whether Helm parses a file as text. Templates can read the other files as data.
 func IsParsed(name string) bool { return parsed.MatchString(name) }
 
-// IsPackage reports whether Helm unpacks a file as a dependency.
-func IsPackage(name string) bool { return packaged.MatchString(name) }
-
 // Rewrite returns a chart with what change makes of each file. A file in a package is named as in
 // charts/db-1.0.0.tgz/values.yaml. A package in which nothing changes keeps its bytes.
 func Rewrite(files []wire.ChartFile, change func(name string, data []byte) []byte) ([]wire.ChartFile, error) {
-	r := rewriter{change: change, bytesLeft: archive.MaxDecompressedChartSize}
+	r := rewriter{change: change, bytesLeft: chartpackage.MaxBytes}
 	files, _ = r.chart(files, "", 0)
 	return files, r.err
 }
@@ -50,7 +43,7 @@ func (r *rewriter) chart(files []wire.ChartFile, prefix string, depth int) (_ []
 	for i, f := range files {
 		before := append([]byte(f.Text), f.Data...)
 		after := r.change(prefix+f.Name, before)
-		if IsPackage(f.Name) && depth < maxDepth && r.bytesLeft > 0 {
+		if chartpackage.IsDependency(f.Name) && depth < maxDepth && r.bytesLeft > 0 {
 			after = r.dependency(prefix+f.Name, after, depth+1)
 		}
 		if !bytes.Equal(before, after) {
@@ -61,7 +54,7 @@ func (r *rewriter) chart(files []wire.ChartFile, prefix string, depth int) (_ []
 }
 
 func (r *rewriter) dependency(name string, data []byte, depth int) []byte {
-	content, err := archive.LoadArchiveFiles(bytes.NewReader(data))
+	content, err := chartpackage.Open(data)
 	if err != nil { // Helm's loader reports a damaged package, so the other packages no longer matter
 		r.bytesLeft = 0
 		return data

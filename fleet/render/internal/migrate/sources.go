@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"fmt"
@@ -11,8 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	helmarchive "helm.sh/helm/v4/pkg/chart/loader/archive"
-
+	"github.com/atollhq/atoll/fleet/internal/chartpackage"
 	"github.com/atollhq/atoll/fleet/render/internal/layerfs"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -98,7 +96,7 @@ func (w *walk) within(u *unit, root, inside string) string {
 
 // unpack adds a packaged chart to the input, and returns its directory, or "" after a task.
 func (w *walk) unpack(u *unit, packed []byte) string {
-	files, err := helmarchive.LoadArchiveFiles(bytes.NewReader(packed))
+	files, err := chartpackage.Open(packed)
 	if err != nil {
 		u.todo(Correct, "the packaged chart cannot be read: %v", err)
 		return ""
