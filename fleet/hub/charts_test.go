@@ -18,6 +18,11 @@ import (
 // pushChart makes the requests of `helm push`, as the administrator, and returns the package's digest.
 func pushChart(t *testing.T, path, name string) string {
 	t.Helper()
+	return pushPackage(t, path, name, remotetest.Package(t, name, "0.1.0", nil))
+}
+
+func pushPackage(t *testing.T, path, name string, chart []byte) string {
+	t.Helper()
 	send := func(method, to string, body []byte) {
 		r := checktest.Must(http.NewRequest(method, shared.url+"/v2/"+path+"/"+name+to, bytes.NewReader(body)))
 		r.Header.Set("Content-Type", "application/vnd.oci.image.manifest.v1+json")
@@ -31,7 +36,6 @@ func pushChart(t *testing.T, path, name string) string {
 		send(http.MethodPost, "/blobs/uploads/?digest="+remotetest.Digest(data), data)
 		return fmt.Sprintf(`{"mediaType":"application/vnd.cncf.helm.%s","digest":%q,"size":%d}`, kind, remotetest.Digest(data), len(data))
 	}
-	chart := remotetest.Package(t, name, "0.1.0", nil)
 	send(http.MethodPut, "/manifests/0.1.0", fmt.Appendf(nil, `{"schemaVersion":2,"config":%s,"layers":[%s]}`,
 		blob("config.v1+json", []byte("{}")), blob("chart.content.v1.tar+gzip", chart)))
 	return remotetest.Digest(chart)
@@ -74,4 +78,27 @@ func TestChartsOfTheHubsRegistryNeedNoSetup(t *testing.T) {
 	expectPatterns(t, fleetCommand(t, member, lock), "403 Forbidden", "below its name")
 	expectPatterns(t, fleetCommand(t, editor, lock), "wrote")
 	f.a.refused(nil, "not one of the team's repositories", "push the chart below charts-a/")
+}
+
+func TestAChartWithTooManyEntriesIsRefused(t *testing.T) {
+	files := map[string]string{}
+	for i := range 50_000 {
+		files[fmt.Sprint("files/", i)] = ""
+	}
+	expectChartRefused(t, "many", remotetest.Package(t, "many", "0.1.0", files))
+}
+
+func expectChartRefused(t *testing.T, name string, chart []byte) {
+	t.Helper()
+	digest := pushPackage(t, "limits", name, chart)
+	repository := "oci://" + strings.TrimPrefix(shared.url, "https://") + "/limits"
+	ref := fmt.Sprintf("repository: '%s', name: %s, version: 0.1.0", repository, name)
+	dir := t.TempDir()
+	remotetest.Write(t, dir, map[string]string{
+		"fleet.yaml": "fleet: 1", "sites/s.yaml": "site: limits", "many/app.yaml": "chart: {" + ref + "}",
+		"fleet.lock": fmt.Sprintf("lock: 1\ncharts:\n- {%s, resolved: 0.1.0, url: '%s/%s', digest: '%s'}",
+			ref, repository, name, digest),
+	})
+	editor := signIn(t, "limits-"+name, "atoll-fleet-editor")
+	expectPatterns(t, fleetCommand(t, editor, "plan --hub "+dir), "more than 50000 files", `\.helmignore`)
 }
