@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/hub/internal/assignment"
 	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // changesAny reports whether two versions of a rollout differ in one of some fields of the spec.
@@ -43,10 +44,28 @@ func (p *Plugin) checkEffect(ctx context.Context, old, updated *unstructured.Uns
 		warnf(ctx, "this has no effect, because %s has no apps: `atoll fleet rollout list` shows the rollout of each change", r.Name)
 	case !r.IsActive():
 		warnf(ctx, "this has no effect on what sites run, because %s is superseded: %s; steer that instead, or push a revert", r.Name, ledger.TakenOver(r))
+		warnOfApproval(ctx, ledger, r, old, updated)
 	case r.Queued() && changesAny(old, updated, "promote"):
 		return fmt.Errorf("%s is queued, so no site has tried its first wave: hold the rollout before it to start it now", r.Name)
+	default:
+		warnOfApproval(ctx, ledger, r, old, updated)
 	}
 	return nil
+}
+
+// warnOfApproval says where a hold cannot withdraw the approval of apps that newer rollouts have taken over.
+func warnOfApproval(ctx context.Context, ledger *assignment.Ledger, r *assignment.Rollout, old, updated *unstructured.Unstructured) {
+	hold, _, _ := unstructured.NestedBool(updated.Object, "spec", "hold")
+	if !hold || !changesAny(old, updated, "hold") {
+		return
+	}
+	held := ledger.Clone()
+	r = held.Find(r.Name)
+	r.Policy.Hold, r.AwaitsParent, r.SteeredBy = true, false, updated.GetAnnotations()[assignment.AnnotationSteeredBy]
+	if apps := held.ApprovalsLeft(r); len(apps) > 0 {
+		warnf(ctx, "%s stays approved for %s, because an undo has returned to it or the release before it has expired: "+
+			"new sites and undos may still get it, so push a fix", r.Name, prose.Some(apps, 3))
+	}
 }
 
 // warnOfSiteEdit says where steering the edit of one site does less than a user may expect.

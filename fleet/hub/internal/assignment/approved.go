@@ -2,6 +2,7 @@ package assignment
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/rollout"
@@ -60,23 +61,60 @@ func (l *Ledger) ApprovedOf(app string) string {
 
 // baseline returns where an app stood when r took it over.
 //
-// A user can still hold the finished rollout before r, and so withdraw the approval that r has recorded. The baseline
-// is then that of the held rollout. If the releases which that one names are no longer stored, the approval stands.
+// A user can still hold the finished rollout whose approval r has recorded, and so withdraw that approval. The baseline
+// is then that of the held rollout. The approval stands if an undo has returned to the content since, or if the
+// releases before it are no longer stored.
 func (l *Ledger) baseline(r *Rollout, app string) Baseline {
 	b := r.Change.Apps[app]
 	from := l.RolloutFor(b.Approved, app)
-	if b.Stop != "" || from == nil || from.IsLegacy() || from.Replaced[app] != r.Name {
+	if from == nil || from.Number >= r.Number || !from.heldByUser() || l.undoneBetween(from, r, app) {
 		return b
 	}
-	if !from.Policy.Hold || from.AwaitsParent || from.SteeredBy == "" {
+	var earlier Baseline
+	if from.IsLegacy() {
+		earlier = l.legacyBaseline(from, app)
+	} else {
+		earlier = l.baseline(from, app)
+	}
+	if !l.isStored(earlier.Approved) || !l.isStored(earlier.UndoTo) {
 		return b
 	}
-	earlier := l.baseline(from, app)
-	if l.Find(earlier.Approved) == nil || l.Find(earlier.UndoTo) == nil {
-		return b
+	earlier.Stop = b.Stop
+	if from.Replaced[app] == r.Name {
+		earlier.Stop = Held
 	}
-	earlier.Stop = Held
 	return earlier
+}
+
+func (r *Rollout) heldByUser() bool { return r.Policy.Hold && !r.AwaitsParent && r.SteeredBy != "" }
+
+// undoneBetween reports whether an app was undone after the rollout from, and before the rollout to took the app over.
+func (l *Ledger) undoneBetween(from, to *Rollout, app string) bool {
+	return slices.ContainsFunc(l.Rollouts, func(r *Rollout) bool {
+		switch {
+		case r.Number <= from.Number || r.Number > to.Number:
+			return false
+		case r.IsLegacy():
+			return r.Policy.Undo && r.legacyBrought(app)
+		}
+		return r.Change.Apps[app].Stop == Undone
+	})
+}
+
+// isStored reports whether the ledger still knows a release. "" stands for no release, which needs no record.
+func (l *Ledger) isStored(release string) bool {
+	return release == "" || release == l.PreRollout || l.Find(release) != nil
+}
+
+// ApprovalsLeft lists the apps for which a newer rollout still relies on r's approval.
+func (l *Ledger) ApprovalsLeft(r *Rollout) (apps []string) {
+	for _, app := range slices.Sorted(maps.Keys(l.spans)) {
+		current := l.CurrentRollout(app)
+		if current != r && l.RolloutFor(l.baseline(current, app).Approved, app) == r {
+			apps = append(apps, app)
+		}
+	}
+	return apps
 }
 
 // approvedAt returns release if its version of an app is approved, and else the release that was approved in its place.

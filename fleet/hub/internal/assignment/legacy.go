@@ -182,6 +182,20 @@ func (l *Ledger) legacyApproved(app string, before int64) string {
 	return l.PreRollout
 }
 
+// legacyBaseline returns where an app stood before a legacy rollout. If the rollout that was converted for the app has
+// expired, the records no longer join up, and the result is the rollout's own release.
+func (l *Ledger) legacyBaseline(r *Rollout, app string) Baseline {
+	approved := r.Spec.Release
+	if next := l.successor(r.Spec.Release, app); next != nil && next.IsConverted() {
+		approved = l.legacyApproved(app, r.Number)
+	}
+	if approved == "" {
+		return Baseline{}
+	}
+	target, _ := l.undoTarget(app, approved)
+	return Baseline{Approved: approved, UndoTo: target}
+}
+
 // since returns the first release with the rollout's content. That is the rollout's own, unless it was converted from a
 // copy.
 func (r *Rollout) since() string {

@@ -3,6 +3,7 @@ package assignment
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/atollhq/atoll/internal/prose"
@@ -74,15 +75,16 @@ func (l *Ledger) unapprovedTarget(app string) (target, note string) {
 // spec.undo is one release name. So UndoTarget, the newest of the targets, stands for all of them. It is computed from
 // all apps of the Change, so that it stays the same when the rollout loses an app.
 func (l *Ledger) setUndoTargets(r *Rollout) {
-	if c := r.Change; !r.keepsStoredTargets() {
+	if c := r.Change; !r.IsLegacy() {
 		now := Change{Follows: c.Follows, Apps: map[string]Baseline{}}
 		for app := range c.Apps {
 			now.Apps[app] = l.baseline(r, app)
 		}
-		r.Previous, r.UndoTarget = now.Targets()
-	}
-	if !r.IsLegacy() {
-		r.UndoNote = r.Change.UndoNote
+		withdrawn := !maps.Equal(now.Apps, c.Apps)
+		if !r.keepsStoredTargets() || withdrawn {
+			r.Previous, r.UndoTarget = now.Targets()
+		}
+		r.UndoNote = c.UndoNote
 	}
 	r.BackOnly, r.undoTargets = r.Policy.Undo && r.Previous == "" && r.Spec.Undo == r.UndoTarget, nil
 	if !r.Policy.Undo || r.IsLegacy() {

@@ -90,3 +90,42 @@ func TestHoldingASupersededRolloutWithdrawsItsApproval(t *testing.T) {
 		}
 	}
 }
+
+func TestAHoldWithdrawsTheApprovalOfAnyOlderRollout(t *testing.T) {
+	healthy := rollout.Counts{Healthy: 2}
+	var plain api.RolloutSpec
+	running := func(number int64) *Rollout { return stored(number, rollout.Running, plain) }
+	for name, c := range map[string]struct {
+		ledger *Ledger
+		held   []string
+		want   string
+	}{
+		"before an unfinished one": {
+			pushed("", done(1, nil, healthy), done(2, nil, healthy), stored(3, rollout.Superseded, plain), running(4)),
+			[]string{"r-000002"}, "r-000001"},
+		"before a halted one": {
+			pushed("", done(1, nil, healthy), done(2, nil, healthy), stored(3, rollout.Halted, api.RolloutSpec{Hold: true}), running(4)),
+			[]string{"r-000002"}, "r-000001"},
+		"two in a row": {
+			pushed("", done(1, nil, healthy), done(2, nil, healthy), done(3, nil, healthy), running(4)),
+			[]string{"r-000002", "r-000003"}, "r-000001"},
+		"the fleet's first": {pushed("", done(1, nil, healthy), running(2)), []string{"r-000001"}, ""},
+		"made by 0.4":       {upgraded(done(1, nil, healthy), done(2, nil, healthy), running(3)), []string{"r-000002"}, "r-000001"},
+		"an undo's target": {
+			pushed("", done(1, nil, healthy), done(2, nil, healthy), stored(3, rollout.Undone, api.RolloutSpec{Undo: "r-000002"}), running(4)),
+			[]string{"r-000002"}, "r-000002"},
+	} {
+		for _, held := range c.held {
+			r := c.ledger.Find(held)
+			r.Policy.Hold, r.SteeredBy = true, "admin"
+		}
+		l := New(c.ledger.Rollouts, "")
+		newest := l.Active[0]
+		if got := l.Approved().ReleaseOf(newest.Apps[0]); got != c.want || newest.UndoTarget != c.want {
+			t.Errorf("%s: a new site gets %q, and an undo goes to %q; want %q", name, got, newest.UndoTarget, c.want)
+		}
+		if left := l.ApprovalsLeft(l.Find(c.held[0])); (len(left) > 0) != (c.want == c.held[0]) {
+			t.Errorf("%s: the approval is left for %v", name, left)
+		}
+	}
+}

@@ -201,7 +201,7 @@ func (c *Controller) Run(ctx context.Context, ready func()) error {
 		UpdateFunc: func(before, after any) {
 			switch {
 			case generationOf(before) == generationOf(after):
-			case mayBeSiteEdit(after):
+			case mayBeSiteEdit(after), mayChangeApproval(before, after):
 				c.Reload()
 			default:
 				c.Wake()
@@ -278,6 +278,20 @@ func generationOf(o any) int64 {
 		return u.GetGeneration()
 	}
 	return 0
+}
+
+// mayChangeApproval reports whether a user has set or lifted a hold. That changes the baselines of newer rollouts, even
+// if the held one is no longer active and so has no step.
+func mayChangeApproval(before, after any) bool {
+	heldByUser := func(o any) bool {
+		u, ok := o.(*unstructured.Unstructured)
+		if !ok {
+			return false
+		}
+		hold, _, _ := unstructured.NestedBool(u.Object, "spec", "hold") // the schema allows only a boolean
+		return hold && u.GetAnnotations()[assignment.AnnotationSteeredBy] != ""
+	}
+	return heldByUser(before) != heldByUser(after)
 }
 
 // watchSites marks changed sites as dirty until ctx ends.
