@@ -230,7 +230,7 @@ func rolloutNow(ctx context.Context, h *hubclient.Client, name string) (*api.Rol
 	if err != nil {
 		return nil, nil, err
 	}
-	all, err := h.Rollouts(ctx, "fleet.atoll.dev/release") // those that the hub made
+	all, err := h.Rollouts(ctx, hubapi.LabelRelease+hubapi.NotEmpty)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -193,9 +193,9 @@ func withPrefix(prefix string, hashes []string) []string {
 	return slices.DeleteFunc(slices.Clone(hashes), func(hash string) bool { return !strings.HasPrefix(hash, prefix) })
 }
 
-// rolloutsOfRelease names the rollouts that a release has changes in. An empty rollout lacks the label.
+// rolloutsOfRelease names the rollouts that a release has changes in.
 func rolloutsOfRelease(ctx context.Context, h *hubclient.Client, release *api.Release) (names []string, err error) {
-	all, err := h.Rollouts(ctx, "fleet.atoll.dev/release="+release.Name)
+	all, err := h.Rollouts(ctx, hubapi.LabelRelease+"="+release.Name+hubapi.NotEmpty)
 	// Hubs up to 0.4, whose last rollout lists no apps, copy all other owners' rollouts into a team's release.
 	copies := slices.ContainsFunc(all, func(r api.Rollout) bool { return len(r.Spec.Apps) == 0 })
 	team := release.Labels[api.LabelTeam]

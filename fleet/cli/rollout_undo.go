@@ -87,7 +87,7 @@ func checkUndoTarget(c *cli.Context, s Streams, undone *api.Rollout) error {
 	if err != nil {
 		return err
 	}
-	all, err := h.Rollouts(c.Context, "fleet.atoll.dev/release") // those that the hub made
+	all, err := h.Rollouts(c.Context, hubapi.LabelRelease+hubapi.NotEmpty)
 	if err != nil {
 		return err
 	}

@@ -21,5 +21,11 @@ type RolloutPatch struct {
 // AnnotationChange is on every rollout that keeps its apps through later pushes. Its value is private to the hub.
 const AnnotationChange = "fleet.atoll.dev/change"
 
-// LabelEmptyRelease is on a rollout without apps. Its value is the release.
-const LabelEmptyRelease = "fleet.atoll.dev/empty-release"
+const (
+	// LabelRelease is on each rollout that the hub has made. Its value is the release.
+	LabelRelease = "fleet.atoll.dev/release"
+	// LabelEmptyRelease is on a rollout without apps. Its value is the release.
+	LabelEmptyRelease = "fleet.atoll.dev/empty-release"
+	// NotEmpty, at the end of a label selector, leaves out the rollouts without apps.
+	NotEmpty = ",!" + LabelEmptyRelease
+)

@@ -15,10 +15,9 @@ import (
 )
 
 const (
-	// LabelRelease marks the rollouts that the hub created for some apps. Its value is the release.
-	LabelRelease = "fleet.atoll.dev/release"
-	// LabelEmptyRelease takes the place of LabelRelease on a rollout without apps. Clients before 0.5 assume that a
-	// newer rollout with LabelRelease supersedes all older ones, and would refuse to steer those.
+	// LabelRelease marks the rollouts that the hub created. Its value is the release.
+	LabelRelease = hubapi.LabelRelease
+	// LabelEmptyRelease marks a rollout without apps. A hub of 0.5 gave such a rollout no LabelRelease.
 	LabelEmptyRelease = hubapi.LabelEmptyRelease
 	// AnnotationSteeredBy names the user who last changed a rollout's spec. The hub removes it when it halts a rollout.
 	AnnotationSteeredBy = "fleet.atoll.dev/steered-by"

@@ -23,7 +23,7 @@ func (d *Draft) Object(release string) *api.Rollout {
 	}
 	out.Spec.Release, out.Spec.Apps = release, d.Apps
 	if len(d.Apps) == 0 {
-		out.Labels = map[string]string{assignment.LabelEmptyRelease: release}
+		out.Labels[assignment.LabelEmptyRelease] = release
 	}
 	if d.Repeats != nil {
 		out.Annotations[assignment.AnnotationRepeats], out.Spec.Reason = d.Repeats.Name, whyStopped(d.Repeats, d.stop)
