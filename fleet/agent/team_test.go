@@ -240,6 +240,41 @@ func TestTeamLosesAHostAndAPort(t *testing.T) {
 	s.exists(true, lost...)
 }
 
+// Up to 0.4, the grant *.internal covered every name below atoll.internal.
+func TestTeamKeepsItsHostsBelowTheSitesDomain(t *testing.T) {
+	s := openShop(t, 1)
+	ingress := func(name, host, path string) wire.Manifest {
+		return s.object("networking.k8s.io/v1 Ingress", name, fmt.Sprintf(
+			`metadata: {annotations: {nginx.ingress.kubernetes.io/server-alias: %[1]s}}, spec: {tls: [{hosts: [%[1]s]}], rules: [{host: %[1]s, `+
+				`http: {paths: [{path: %[2]s, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]}`, host, path))
+	}
+	const served, ofService = "points.oslo.atoll.internal", "db.shop.oslo.atoll.internal"
+	before, after := s.team(), s.team()
+	before.Spec.Hosts, after.Spec.Hosts = []string{served, ofService}, []string{"*.internal"}
+	kept, lost := ingress("kept", served, "/"), ingress("lost", ofService, "/")
+	s.applied(s.release(s.guard(before), s.teamApp("kept", kept), s.teamApp("lost", lost)))
+	uid := s.live(kept).GetUID()
+
+	s.release(s.guard(after), s.teamApp("kept", kept), s.teamApp("lost", lost))
+	s.exists(false, lost)
+	if st := s.await("lost", wire.StateFailed); !strings.Contains(st.Text, "ask the platform team for the host by name") {
+		t.Errorf("the app says: %s", st.Text)
+	}
+	s.applied(s.release(s.guard(after), s.teamApp("kept", ingress("kept", served, "/v2"))))
+	if s.live(kept).GetUID() != uid || !strings.Contains(s.field(kept, "spec", "rules"), "/v2") {
+		t.Errorf("the Ingress was replaced, or not updated: %v", s.live(kept))
+	}
+
+	t.Log("a host that the object does not serve yet may be the platform's")
+	s.release(s.guard(after), s.teamApp("kept", ingress("kept", "till.oslo.atoll.internal", "/")), s.teamApp("new", ingress("new", served, "/")))
+	for _, app := range []string{"kept", "new"} {
+		s.eventually(app+" is refused", func() bool {
+			st, _ := s.hub.State(s.name, app)
+			return strings.Contains(st.Text, "must name a host of team")
+		})
+	}
+}
+
 func TestTeamGuard(t *testing.T) {
 	s := openShop(t, 1)
 	s.create(agenttest.Namespace(s.name))

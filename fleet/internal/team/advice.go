@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/internal/contract/appcert"
 )
 
 // Advise returns what a site accepts of an object, but does not honour against other owners. These are no rules of the
@@ -23,7 +24,20 @@ func Advise(t *api.Team, o *unstructured.Unstructured) []Problem {
 		text: "is not a port of team " + t.Name + has(portsOf(t)) + ", so another owner may take it",
 		try:  "remove nodePort, or ask the platform team for the port",
 	}
-	return append(checkRules([]rule{nodePorts}, o), WideAntiAffinity(t, o)...)
+	return slices.Concat(checkRules([]rule{nodePorts}, o), servedHosts(t, o), WideAntiAffinity(t, o))
+}
+
+// servedHosts finds the hosts that a site accepts only if the object already serves them there.
+func servedHosts(t *api.Team, o *unstructured.Unstructured) []Problem {
+	if servedPattern(t) == "" || !MayPublish(t, o) {
+		return nil
+	}
+	rules := hostNameRules(t, "is below "+appcert.Domain+", where "+allInternal+" holds only at the sites at which this object "+
+		"already serves the host; any other site refuses it", "ask the platform team to grant the host by name")
+	for i := range rules {
+		rules[i].served = ""
+	}
+	return checkRules(rules, o)
 }
 
 func portsOf(t *api.Team) (ports []string) {

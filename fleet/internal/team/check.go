@@ -141,7 +141,7 @@ func (r rule) accepts(value any) bool {
 	if r.deny != "" {
 		return !matches(r.deny, text)
 	}
-	return matches(r.allow, text)
+	return matches(r.allow, text) || (r.served != "" && matches(r.served, text))
 }
 
 // patterns saves compiling a team's patterns for each of its objects.

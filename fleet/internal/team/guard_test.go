@@ -111,7 +111,7 @@ func TestATeamHasOnlyItsOwnNamesInASitesZone(t *testing.T) {
 		"*.internal a.atolls.internal a.atoms.internal shops.internal"
 	for grant, want := range map[string]string{
 		team.OwnHosts: "a.loyalty.oslo.atoll.internal *.loyalty.oslo.atoll.internal",
-		"*.internal":  "*.internal a.atolls.internal a.atoms.internal shops.internal",
+		"*.internal":  "a.loyalty.oslo.atoll.internal *.loyalty.oslo.atoll.internal *.internal a.atolls.internal a.atoms.internal shops.internal",
 		"*.example":   "",
 	} {
 		granted := loyalty()
@@ -119,6 +119,26 @@ func TestATeamHasOnlyItsOwnNamesInASitesZone(t *testing.T) {
 		got := slices.DeleteFunc(strings.Fields(hosts), func(host string) bool { return !team.HasHost(granted, host) })
 		if strings.Join(got, " ") != want {
 			t.Errorf("%s allows %v", grant, got)
+		}
+	}
+}
+
+func TestAGrantOfAllInternalKeepsServedHosts(t *testing.T) {
+	granted := loyalty()
+	granted.Spec.Hosts = []string{"*.internal"}
+	for host, want := range map[string]string{
+		"points.internal": "", "a.loyalty.oslo.atoll.internal": "",
+		"points.atoll.internal": "warned", "points.oslo.atoll.internal": "warned", "a.b.c.oslo.atoll.internal": "warned",
+		"db.shop.oslo.atoll.internal": "refused", "*.shop.oslo.atoll.internal": "refused", "points.example": "refused",
+	} {
+		o := &unstructured.Unstructured{}
+		text := fmt.Sprintf("{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {namespace: loyalty}, spec: {rules: [{host: %q}]}}", host)
+		if err := yaml.Unmarshal([]byte(text), &o.Object); err != nil {
+			t.Fatal(err)
+		}
+		got := strings.Repeat("refused", len(team.Check(granted, o))) + strings.Repeat("warned", len(team.Advise(granted, o)))
+		if got != want || team.MayPublish(granted, o) != (want != "refused") {
+			t.Errorf("%s is %q, want %q", host, got, want)
 		}
 	}
 }

@@ -174,10 +174,33 @@ func (r rule) valid(value string) string {
 	switch {
 	case r.ownNamespace:
 		return fmt.Sprintf(`string(%s) in ['', request.namespace]`, value)
+	case r.served != "":
+		before := r.heldBefore("variables.old", strings.Split(r.path, "."), value)
+		return fmt.Sprintf(`(string(%[1]s).matches(%[2]q) || (string(%[1]s).matches(%[3]q) && %[4]s))`,
+			value, whole(r.allow), whole(r.served), before)
 	case r.allow != "":
 		return fmt.Sprintf(`string(%s).matches(%q)`, value, whole(r.allow))
 	case r.deny != "":
 		return fmt.Sprintf(`!string(%s).matches(%q)`, value, whole(r.deny))
 	}
 	return "false"
+}
+
+// heldBefore returns the condition that value is among those at path below the CEL value old.
+func (r rule) heldBefore(old string, path []string, value string) string {
+	for ; len(path) > 0 && path[0] != "*"; path = path[1:] {
+		old += "[?'" + path[0] + "']"
+	}
+	if len(path) > 0 {
+		item := fmt.Sprint("y", len(path))
+		inner := item + " == " + value
+		if len(path) > 1 {
+			inner = r.heldBefore(item, path[1:], value)
+		}
+		return fmt.Sprintf(`%s.orValue(dyn([])).exists(%s, %s)`, old, item, inner)
+	}
+	if r.keys != "" {
+		old += "[?k]"
+	}
+	return fmt.Sprintf(`%s.orValue(dyn('')) == %s`, old, value)
 }

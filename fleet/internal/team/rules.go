@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/internal/contract/appcert"
 )
 
 // rule limits the values at one path. The admission policy and Check both follow from the same rules, and all patterns
@@ -26,7 +25,10 @@ type rule struct {
 	ownNamespace bool
 	required     bool // the list in path must have an item
 	// kept lets an update keep a value that the site, a restore or the platform has set.
-	kept      bool
+	kept bool
+	// served matches further values that only an update may have, and only if the object had them at this path before.
+	// Check cannot know the site's object, and accepts them.
+	served    string
 	text, try string
 }
 
@@ -62,29 +64,6 @@ func serviceRules(t *api.Team) []rule {
 		{kinds: "Service", path: "spec.externalIPs", text: "would take traffic for any address", try: "use type LoadBalancer"},
 		{kinds: "Service", path: "spec.type", deny: "ExternalName",
 			text: "ExternalName would let the ingress proxy reach any address", try: "let the app use the external name itself"},
-	}
-}
-
-func hostRules(t *api.Team) []rule {
-	host := hostPattern(t)
-	text := "must name a host of team " + t.Name + has(t.Spec.Hosts)
-	try := "use one of those, or ask the platform team for the host"
-	if slices.Contains(t.Spec.Hosts, OwnHosts) {
-		try += "; " + OwnHosts + " allows NAME.NAMESPACE." + appcert.Zone("SITE") + " for the team's namespaces"
-	}
-	return []rule{
-		{kinds: "Ingress", path: "spec.defaultBackend", text: "would answer for every host", try: "use a rule with the path /"},
-		{kinds: "Ingress", path: "spec.rules.*.host", allow: host, required: true, text: text, try: try},
-		{kinds: "Ingress", path: "spec.tls.*.hosts.*", allow: host, text: text, try: try},
-		{kinds: routeKinds, path: "spec.hostnames.*", allow: host, required: true, text: text, try: try},
-		{kinds: "Ingress", path: "metadata.annotations", keys: `(?i).*/server-alias`,
-			allow: `(?i)[,\s]*((` + host + `)([,\s]+|$))*`, text: text, try: try},
-		{kinds: "Ingress", path: "metadata.annotations", keys: `(?i).*/auth-url`,
-			allow: `|https?://([$](host|http_host|best_http_host)|[-a-z0-9]+\.(` + oneOf(t.Spec.Namespaces) +
-				`)\.svc(\.cluster\.local)?(:\d+)?)([/?].*)?`,
-			text: "must name a Service of team " + t.Name, try: "write http://SERVICE.NAMESPACE.svc/PATH or https://$host/PATH"},
-		{kinds: "Ingress", path: "metadata.annotations", keys: `(?i).*/.*(snippet|mirror-).*`,
-			text: "would configure an ingress controller beyond the team's hosts", try: "remove it"},
 	}
 }
 
@@ -151,30 +130,6 @@ func objectRules() []rule {
 	}
 	return append(rules, rule{path: "metadata.annotations", keys: `atoll\.dev/overflow-service`, allow: `[-a-z0-9]*(:[-a-z0-9]+)?`,
 		text: "must name a Service in the same namespace", try: "give only its name"})
-}
-
-// OwnHosts, among a team's hosts, allows only the names of the team's namespaces in each site's zone. The ingress would
-// otherwise serve a team's pods with a valid certificate for another owner's Service.
-const OwnHosts = "*." + appcert.Domain
-
-// hostPattern matches the names that a team's hosts allow.
-func hostPattern(t *api.Team) string {
-	const labels = `[-a-z0-9*.]+\.`
-	// RE2 has no negation, so this spells out every label but "atoll".
-	const otherLabel = `([-a-z0-9*]{1,4}|[-a-z0-9]{6,}|` +
-		`([-0-9b-z]|a[-0-9a-su-z]|at[-0-9a-np-z]|ato[-0-9a-km-z]|atol[-0-9a-km-z])[-a-z0-9]*)`
-	var patterns []string
-	for _, host := range t.Spec.Hosts {
-		pattern := strings.ReplaceAll(regexp.QuoteMeta(host), `\*\.`, labels)
-		switch host {
-		case OwnHosts:
-			pattern = labels + `(` + oneOf(t.Spec.Namespaces) + `)\.[-a-z0-9]+\.` + regexp.QuoteMeta(appcert.Domain)
-		case "*.internal": // may have been granted before the sites had zones
-			pattern = `(` + labels + `)?` + otherLabel + `\.internal`
-		}
-		patterns = append(patterns, pattern)
-	}
-	return cmp.Or(strings.Join(patterns, "|"), oneOf(nil))
 }
 
 // oneOf matches any of the texts, and nothing if there is none.

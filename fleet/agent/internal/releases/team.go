@@ -41,7 +41,7 @@ func guestGuard(c *cluster.Cluster, objects []wire.Manifest) ([]wire.Manifest, e
 	t.Name = c.TeamName(t.Name)
 	for i, namespace := range t.Spec.Namespaces {
 		t.Spec.Namespaces[i] = c.Guest.Namespace(namespace)
-		if slices.Contains(t.Spec.Hosts, team.OwnHosts) { // hosts keep the namespace's name from home
+		if team.HasOwnHosts(t) { // hosts keep the namespace's name from home
 			t.Spec.Hosts = append(t.Spec.Hosts, "*."+namespace+"."+appcert.Zone(c.Guest.Site))
 		}
 	}
