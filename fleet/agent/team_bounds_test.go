@@ -82,6 +82,9 @@ func TestTeamBounds(t *testing.T) {
 	nginx := func(key, value string) string {
 		return fmt.Sprintf("metadata: {annotations: {nginx.ingress.kubernetes.io/%s: %q}}, %s", key, value, ownHost)
 	}
+	cronJob := func(label string) string {
+		return `spec: {schedule: "@daily", jobTemplate: {metadata: {labels: {` + label + `}}, spec: {template: {spec: {restartPolicy: Never, ` + restricted + "}}}}}"
+	}
 	// key is where Check points, and cause is part of the site's report. Both are empty for what a team may do.
 	rows := []struct{ kind, keys, key, cause string }{
 		{"v1 ConfigMap", "metadata: {namespace: kube-system}", "metadata.namespace", `may not use configmaps in the namespace "kube-system"`},
@@ -161,6 +164,10 @@ func TestTeamBounds(t *testing.T) {
 		{"batch/v1 Job", "spec: {template: {spec: {restartPolicy: Never, " + restricted + "}}}", "", ""},
 		{"batch/v1 CronJob", `spec: {schedule: "@daily", jobTemplate: {spec: {template: {spec: {restartPolicy: Never, nodeName: n1, ` + restricted + "}}}}}",
 			"spec.jobTemplate.spec.template.spec.nodeName", "scheduler"},
+		{"batch/v1 CronJob", cronJob(`atoll.dev/needed-to-trade: "false"`), "", ""},
+		{"batch/v1 CronJob", cronJob(`atoll.dev/needed-to-trade: "true"`), "spec.jobTemplate.metadata.labels.atoll.dev/needed-to-trade", "trade check"},
+		{"batch/v1 CronJob", cronJob(`atoll.dev/run-on-low-battery: "true"`),
+			"spec.jobTemplate.metadata.labels.atoll.dev/run-on-low-battery", "not available to teams"},
 		{"v1 Pod", "spec: {" + restricted + "}", "", ""},
 		{"v1 Pod", "metadata: {finalizers: [a.example/b]}, spec: {" + restricted + "}", "metadata.finalizers", "drain"},
 		{"v1 Pod", "spec: {" + strings.Replace(restricted, "name: main,", "name: main, resources: {requests: {memory: 300Mi}},", 1) + "}",
@@ -223,6 +230,27 @@ func TestThePlatformTakesATeamsNodePort(t *testing.T) {
 
 	s.release(guard, app)
 	s.eventually("the team has its port again", func() bool { return strings.Contains(s.field(points, "spec", "ports"), "30077") })
+	s.release(guard)
+	s.exists(false, points)
+}
+
+func TestThePlatformTakesATeamsHealthCheckPort(t *testing.T) {
+	s := openShop(t, 1)
+	s.create(agenttest.Namespace(s.name))
+	points := s.object("v1 Service", "points", "spec: {type: LoadBalancer, externalTrafficPolicy: Local, healthCheckNodePort: 30078, ports: [{port: 8443}]}")
+	guard, app := s.guard(s.team()), s.teamApp("points", points)
+	s.applied(s.release(guard, app))
+	if advice := team.Advise(s.team(), &unstructured.Unstructured{Object: points}); len(advice) != 1 {
+		t.Errorf("the push warns of %v", advice)
+	}
+
+	till := s.object("v1 Service", "till", "spec: {type: NodePort, ports: [{port: 80, nodePort: 30078}]}")
+	s.release(guard, app, wire.Bundle{App: "till", Objects: []wire.Manifest{till}})
+	s.await("till", wire.StateHealthy)
+	s.exists(true, points)
+	if policy := s.field(points, "spec", "externalTrafficPolicy"); policy != "Local" {
+		t.Errorf("the team's Service has the traffic policy %s", policy)
+	}
 	s.release(guard)
 	s.exists(false, points)
 }

@@ -19,12 +19,23 @@ func Advise(t *api.Team, o *unstructured.Unstructured) []Problem {
 	if !Allows(o.GroupVersionKind().GroupKind()) {
 		return nil
 	}
-	nodePorts := rule{
-		kinds: "Service", path: "spec.ports.*.nodePort", serviceType: "LoadBalancer", allow: "|0|" + oneOf(portsOf(t)),
-		text: "is not a port of team " + t.Name + has(portsOf(t)) + ", so another owner may take it",
-		try:  "remove nodePort, or ask the platform team for the port",
+	return slices.Concat(checkRules(allocationRules(t), o), servedHosts(t, o), WideAntiAffinity(t, o))
+}
+
+// allocationRules cover what the API server allocates before admission, so that a policy could not tell a stated value
+// from an allocated one.
+func allocationRules(t *api.Team) []rule {
+	port := "|0|" + oneOf(portsOf(t))
+	text := "is not a port of team " + t.Name + has(portsOf(t)) + ", so another owner may take it"
+	const address = "is an address that another owner's Service may need, and the first to arrive keeps it"
+	return []rule{
+		{kinds: "Service", path: "spec.ports.*.nodePort", serviceType: "LoadBalancer", allow: port, text: text,
+			try: "remove nodePort, or ask the platform team for the port"},
+		{kinds: "Service", path: "spec.healthCheckNodePort", allow: port, text: text,
+			try: "remove healthCheckNodePort, or ask the platform team for the port"},
+		{kinds: "Service", path: "spec.clusterIP", allow: "|None", text: address, try: "remove it, and use the Service's name"},
+		{kinds: "Service", path: "spec.clusterIPs.*", allow: "|None", text: address, try: "remove it, and use the Service's name"},
 	}
-	return slices.Concat(checkRules([]rule{nodePorts}, o), servedHosts(t, o), WideAntiAffinity(t, o))
 }
 
 // servedHosts finds the hosts that a site accepts only if the object already serves them there.

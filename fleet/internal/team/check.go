@@ -63,15 +63,20 @@ func checkRules(rules []rule, o *unstructured.Unstructured) (problems []Problem)
 		if r.ownNamespace {
 			r.allow = "|" + regexp.QuoteMeta(o.GetNamespace())
 		}
-		path := strings.Split(r.path, ".")
-		if path[0] == "pod" {
-			path = append(podPath(kind), path[1:]...)
-		}
-		for _, at := range r.violations(o.Object, nil, path) {
+		for _, at := range r.violations(o.Object, nil, r.pathIn(kind)) {
 			problems = append(problems, Problem{at, r.text, r.try})
 		}
 	}
 	return problems
+}
+
+// pathIn returns the rule's path from the root of an object.
+func (r rule) pathIn(kind string) []string {
+	path := strings.Split(r.path, ".")
+	if path[0] == "pod" {
+		return append(podPath(kind), path[1:]...)
+	}
+	return path
 }
 
 func kindRemedy(kind string) string {

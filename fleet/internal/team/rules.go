@@ -48,6 +48,7 @@ const (
 
 	askPlatform = "remove it, or ask the platform team to provide it in one of its apps"
 	notForTeams = "is not available to teams"
+	noDevice    = "asks for a device, which " + notForTeams
 )
 
 func rulesOf(t *api.Team) []rule {
@@ -72,17 +73,19 @@ func podRules() []rule {
 		{path: "pod.spec.priorityClassName", text: "would let the pod displace those of others", try: "remove it"},
 		{path: "pod.spec.nodeName", text: "would bypass the scheduler", try: "use nodeSelector"},
 		{path: "pod.spec.runtimeClassName", text: notForTeams, try: askPlatform},
-		{path: "pod.spec.resourceClaims", text: "asks for a device, which " + notForTeams, try: askPlatform},
+		{path: "pod.spec.resourceClaims", text: noDevice, try: askPlatform},
+		{path: "pod.spec.schedulingGroup", text: "would give the pod the priority and the devices of a PodGroup", try: "remove it"},
+		{path: "pod.spec.evictionResponders", text: "would delay a node's drain", try: "remove it"},
 		{path: "pod.spec.volumes.*.csi", text: notForTeams, try: "use a PersistentVolumeClaim"},
 		{path: "pod.spec.volumes.*.ephemeral", text: notForTeams, try: "use emptyDir or a PersistentVolumeClaim"},
 		{path: "pod.metadata.finalizers", text: "would block a node's drain", try: "remove it"},
 		{path: "pod.spec.terminationGracePeriodSeconds", allow: `[12]?\d{0,3}|3[0-5]\d\d|3600`,
 			text: "would delay a node's drain by more than an hour", try: "set at most 3600"},
 	}
-	for _, list := range []string{"containers", "initContainers"} {
+	for _, at := range []string{"", "containers.*.", "initContainers.*."} {
 		for _, amounts := range []string{"limits", "requests"} { // Kubernetes accepts a request alone for this resource
-			rules = append(rules, rule{path: "pod.spec." + list + ".*.resources." + amounts, keys: `deviceclass\.resource\.kubernetes\.io/.*`,
-				text: "asks for a device, which " + notForTeams, try: askPlatform})
+			rules = append(rules, rule{path: "pod.spec." + at + "resources." + amounts, keys: `deviceclass\.resource\.kubernetes\.io/.*`,
+				text: noDevice, try: askPlatform})
 		}
 	}
 	for i := range rules {
@@ -99,6 +102,8 @@ func objectRules() []rule {
 	const egress, noEgress = "would widen the team's isolation, because policies add up",
 		"keep only the Ingress part; most charts turn the policy off with the value networkPolicy.enabled: false"
 	rules := []rule{
+		{kinds: "CronJob", path: "spec.jobTemplate.spec.scheduling.resourceClaims", kept: true, text: noDevice, try: askPlatform},
+		{kinds: "Job", path: "spec.scheduling.resourceClaims", kept: true, text: noDevice, try: askPlatform},
 		{kinds: "NetworkPolicy", path: "spec.egress", text: egress, try: noEgress},
 		{kinds: "PodDisruptionBudget", path: "spec.maxUnavailable", deny: "0+%?", text: drain, try: budget},
 		{kinds: "PodDisruptionBudget", path: "spec.minAvailable", deny: "100%", text: drain, try: budget},
@@ -116,14 +121,16 @@ func objectRules() []rule {
 			rule{kinds: kind, path: at + "spec.volumeName", kept: true, text: "could take another app's volume", try: "remove it"})
 	}
 	const reserved = "has a key of atoll or Kubernetes that " + notForTeams
-	for _, meta := range [][2]string{{"", ""}, {templateKinds, "pod."}, {"StatefulSet", "spec.volumeClaimTemplates.*."}} {
+	// The policy does not judge what a controller creates, so the metadata of each template needs the rules too.
+	podTemplate, jobTemplate := [2]string{templateKinds, "pod."}, [2]string{"CronJob", "spec.jobTemplate."}
+	for _, meta := range [][2]string{{"", ""}, podTemplate, jobTemplate, {"StatefulSet", "spec.volumeClaimTemplates.*."}} {
 		kinds, at := meta[0], meta[1]+"metadata."
 		rules = append(rules,
 			rule{kinds: kinds, path: at + "labels", keys: atollKeys, except: teamKeys, kept: true, text: reserved, try: askPlatform},
 			rule{kinds: kinds, path: at + "annotations", keys: atollKeys + `|volume\.beta\.kubernetes\.io/storage-class`,
 				except: teamKeys + `|fleet\.atoll\.dev/run`, kept: true, text: reserved, try: askPlatform})
 	}
-	for _, meta := range [][2]string{{podKinds, ""}, {templateKinds, "pod."}} {
+	for _, meta := range [][2]string{{podKinds, ""}, podTemplate, jobTemplate} {
 		rules = append(rules, rule{kinds: meta[0], path: meta[1] + "metadata.labels", keys: `atoll\.dev/needed-to-trade`, allow: "false",
 			text: "would let one team decide whether the shop can trade",
 			try:  "remove it, and ask the platform team for a trade check of the app"})

@@ -78,8 +78,8 @@ func freeNodePorts(ctx context.Context, c *cluster.Cluster, objects []*unstructu
 		}
 	}
 	for _, holder := range services.Items {
-		for i := range holder.Spec.Ports {
-			port := holder.Spec.Ports[i].NodePort
+		for i := range len(holder.Spec.Ports) + 1 {
+			port := *nodePortAt(&holder, i)
 			taker := wanted[port]
 			if taker == nil || !teams.Own(&holder) || client.ObjectKeyFromObject(taker) == client.ObjectKeyFromObject(&holder) {
 				continue
@@ -102,6 +102,14 @@ func freeNodePorts(ctx context.Context, c *cluster.Cluster, objects []*unstructu
 	return takers, nil
 }
 
+// nodePortAt returns the node port of a Service's port, or the health check's for the index after the last port.
+func nodePortAt(service *corev1.Service, index int) *int32 {
+	if index == len(service.Spec.Ports) {
+		return &service.Spec.HealthCheckNodePort
+	}
+	return &service.Spec.Ports[index].NodePort
+}
+
 func teamsOf(ctx context.Context, c *cluster.Cluster) (owner.Teams, error) {
 	var namespaces corev1.NamespaceList
 	if err := c.Client.List(ctx, &namespaces, client.HasLabels{owner.TeamLabel}); err != nil {
@@ -118,13 +126,20 @@ func teamsOf(ctx context.Context, c *cluster.Cluster) (owner.Teams, error) {
 // its other ports, and an update without a number keeps the old one. The API server does not publish its range, so the
 // search starts at the end of the default range, where nobody states ports, and then on both sides of the old port.
 func moveNodePort(ctx context.Context, c *cluster.Cluster, service *corev1.Service, index int, used map[int32]bool) (err error) {
-	old := service.Spec.Ports[index].NodePort
+	old, fieldOwner := *nodePortAt(service, index), client.FieldOwner(takeover.FieldManager+"/node-ports")
+	if index == len(service.Spec.Ports) { // the health check's port is immutable while the traffic policy is Local
+		service.Spec.ExternalTrafficPolicy, service.Spec.HealthCheckNodePort = corev1.ServiceExternalTrafficPolicyCluster, 0
+		if err := c.Client.Update(ctx, service, fieldOwner); err != nil {
+			return err
+		}
+		service.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+	}
 	for _, next := range []struct{ port, step int32 }{{lastNodePort, -1}, {old, 1}, {old, -1}} {
 		for used[next.port] {
 			next.port += next.step
 		}
-		service.Spec.Ports[index].NodePort, used[next.port] = next.port, true
-		err = c.Client.Update(ctx, service, client.FieldOwner(takeover.FieldManager+"/node-ports"))
+		*nodePortAt(service, index), used[next.port] = next.port, true
+		err = c.Client.Update(ctx, service, fieldOwner)
 		if !apierrors.IsInvalid(err) {
 			break
 		}
