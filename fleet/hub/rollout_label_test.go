@@ -24,7 +24,7 @@ func TestARolloutWithoutAppsHasTheReleaseLabel(t *testing.T) {
 		agent, kubectl string
 		listed         bool
 	}{
-		{"kubectl/v1.37.0", "kubectl get", true}, {"atoll" + released, "kubectl get", true}, {"curl/8.0", "", true},
+		{"kubectl/v1.37.0", "kubectl get", true}, {"atoll" + released, "kubectl get", true}, {"python-requests/2.32", "", true},
 		{"atoll" + released, "", false}, {"renamed" + released, "", false},
 	} {
 		for _, selector := range []string{hubapi.LabelRelease, hubapi.LabelRelease + "=" + empty} {
