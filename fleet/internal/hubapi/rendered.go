@@ -11,6 +11,10 @@ import (
 // Newest stands for the newest release in a path.
 const Newest = "newest"
 
+// HeaderHideSecrets asks for a Rendered without the clear values of Secrets. A parent hub sets it for a viewer of some
+// sites, who reaches a region with the rights of a viewer of all.
+const HeaderHideSecrets = "Atoll-Hide-Secrets"
+
 // Rendered is the response of GET /v1/releases/NAME/rendered?site=&app=: the release, rendered for today's sites.
 type Rendered struct {
 	Release string        `json:"release"`

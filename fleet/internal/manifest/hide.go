@@ -1,7 +1,10 @@
 package manifest
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/base64"
+	"fmt"
 	"reflect"
 	"strconv"
 	"strings"
@@ -82,6 +85,36 @@ func Hide(object wire.Manifest) (hidden wire.Manifest, count int) {
 		return text
 	})
 	return hidden, count
+}
+
+// Mask replaces the clear values of a Secret in place. Each becomes a keyed hash, so that a diff still shows which values
+// differ, and nobody can test guesses without the key. Encrypted values stay.
+func Mask(object wire.Manifest, key []byte) {
+	if !isSecret(object) {
+		return
+	}
+	metadata, _ := object["metadata"].(wire.Manifest)
+	mask := func(field, name string, value any) any {
+		if text, _ := value.(string); value == nil || secrets.IsCipher(text) {
+			return value
+		}
+		hash := hmac.New(sha256.New, key)
+		hash.Write(fmt.Appendf(nil, "%v/%v/%s=%v", metadata["namespace"], metadata["name"], name, value))
+		text := fmt.Sprintf("%s-%x", Placeholder, hash.Sum(nil)[:6])
+		if field == "data" {
+			return base64.StdEncoding.EncodeToString([]byte(text))
+		}
+		return text
+	}
+	for _, field := range []string{"data", "stringData"} {
+		values, isMap := object[field].(wire.Manifest)
+		for name, value := range values {
+			values[name] = mask(field, name, value)
+		}
+		if !isMap && object[field] != nil {
+			object[field] = mask(field, "", object[field])
+		}
+	}
 }
 
 // hideBoth hides the secrets of two versions of an object, so that a diff still shows which of them differ.

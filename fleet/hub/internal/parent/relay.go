@@ -20,7 +20,9 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/hub/internal/httpjson"
+	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
+	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/reach"
 	"github.com/atollhq/atoll/fleet/sites"
@@ -167,11 +169,15 @@ func (p *Parent) relay(w http.ResponseWriter, r *http.Request, region, prefix st
 		}
 	})
 	_ = http.NewResponseController(w).EnableFullDuplex() // HTTP/1 only needs it
+	hideSecrets := site != "" && p.cfg.Gate.May(ctx, who, "get", "sources/git", objects.DefaultSource) != nil
 	proxy := httputil.ReverseProxy{
 		Transport: l.channel.Client().Transport, FlushInterval: -1, ErrorLog: slog.NewLogLogger(p.cfg.Log.Handler(), slog.LevelDebug),
 		Rewrite: func(p *httputil.ProxyRequest) {
 			toRegion(p.Out, region, prefix, "")
 			has.write(p.Out.Header, who.GetName())
+			if hideSecrets {
+				p.Out.Header.Set(hubapi.HeaderHideSecrets, "true")
+			}
 		},
 		// The dashboard has the same origin, and a region is another authority.
 		ModifyResponse: func(answer *http.Response) error {

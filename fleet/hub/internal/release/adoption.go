@@ -27,7 +27,7 @@ func mayViewAll(gate *auth.Gate, who user.Info) bool {
 }
 
 // serveAdoption answers hubapi.QueryAdopt.
-func (p *Publisher) serveAdoption(w http.ResponseWriter, r *http.Request, name string) {
+func (p server) serveAdoption(w http.ResponseWriter, r *http.Request, who user.Info, name string) {
 	var site api.Site
 	if json.Unmarshal([]byte(r.URL.Query().Get(hubapi.QueryAdopt)), &site) != nil || site.Name != name || name == "" {
 		httpjson.WriteProblem(w, http.StatusBadRequest, fmt.Errorf("the parameter %s is not the Site that the parameter site names", hubapi.QueryAdopt))
@@ -37,6 +37,13 @@ func (p *Publisher) serveAdoption(w http.ResponseWriter, r *http.Request, name s
 	if err != nil {
 		httpjson.WriteProblem(w, http.StatusInternalServerError, err)
 		return
+	}
+	// The apps come from several releases, in which their owners may differ. Only a user who may clone any repository
+	// gets their values.
+	if p.gate.May(r.Context(), who, "get", "sources/git", "") != nil {
+		for _, app := range out.Apps {
+			p.mask.hide(app.Objects...)
+		}
 	}
 	httpjson.Write(w, http.StatusOK, out)
 }

@@ -32,6 +32,7 @@ const uploadTimeout = 2 * time.Minute
 type planner struct {
 	*Publisher
 	gate      *auth.Gate
+	mask      secretMask
 	anonymous func() (*source.Anonymous, error)
 	turn      chan struct{} // one plan at a time bounds memory, however many pull requests are open
 }

@@ -33,6 +33,9 @@ func (p *planner) manifests(ctx context.Context, who user.Info, r *review, q hub
 	if err != nil {
 		return &hubapi.PlanManifests{Withheld: err.Error(), Remedy: remedy.Of(err)}
 	}
+	if !p.mask.mayClone(ctx, who, r.change.team) {
+		p.mask.hideIn(slices.Concat(out.Before, out.After)...)
+	}
 	return out
 }
 

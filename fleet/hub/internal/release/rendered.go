@@ -32,7 +32,7 @@ func (p server) serveRendered(w http.ResponseWriter, r *http.Request, who user.I
 		}
 	}
 	if adopts {
-		p.serveAdoption(w, r, site)
+		p.serveAdoption(w, r, who, site)
 		return
 	}
 	scope := access.Everything()
@@ -40,6 +40,9 @@ func (p server) serveRendered(w http.ResponseWriter, r *http.Request, who user.I
 		scope = p.gate.Scope(who)
 	}
 	out, err := p.preview(r.Context(), r.PathValue("release"), site, r.URL.Query().Get("app"), scope)
+	if err == nil {
+		err = p.hideSecrets(r, who, out)
+	}
 	switch {
 	case errors.Is(err, sites.ErrNotFound):
 		httpjson.WriteProblem(w, http.StatusNotFound, err)
@@ -53,6 +56,21 @@ func (p server) serveRendered(w http.ResponseWriter, r *http.Request, who user.I
 		out.Limited = site == "" && scope.Bounded()
 		httpjson.Write(w, http.StatusOK, out)
 	}
+}
+
+// hideSecrets goes by the owner of each app, because a team may clone only its own repository.
+func (p server) hideSecrets(r *http.Request, who user.Info, out *hubapi.Rendered) error {
+	fleet, err := p.cfg.Catalog.SharedFleet(r.Context(), out.Release)
+	if err != nil {
+		return err
+	}
+	owners, hideAll := ownersOf(fleet), r.Header.Get(hubapi.HeaderHideSecrets) != ""
+	for _, view := range out.Apps {
+		if hideAll || !p.mask.mayClone(r.Context(), who, owners[view.App]) {
+			p.mask.hideIn(view)
+		}
+	}
+	return nil
 }
 
 // sitesOf never returns nil, which would mean all sites.

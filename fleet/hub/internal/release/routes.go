@@ -12,12 +12,13 @@ import (
 type server struct {
 	*Publisher
 	gate *auth.Gate
+	mask secretMask
 }
 
 // Routes returns the routes that render or change releases.
 func (p *Publisher) Routes(gate *auth.Gate, anonymous func() (*source.Anonymous, error)) []route.Route {
-	s := server{p, gate}
-	plans := &planner{Publisher: p, gate: gate, anonymous: anonymous, turn: make(chan struct{}, 1)}
+	s := server{p, gate, newSecretMask(gate)}
+	plans := &planner{Publisher: p, gate: gate, mask: s.mask, anonymous: anonymous, turn: make(chan struct{}, 1)}
 	return []route.Route{{
 		Pattern: "GET /v1/releases/{release}/rendered", Name: "getRendered",
 		Summary: "Show the manifests of a release, or of `newest`",
