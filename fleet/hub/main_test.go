@@ -116,10 +116,16 @@ func start(ctx context.Context, dir string) (<-chan error, error) {
 		return nil, err
 	}
 	shared.balancer = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: balancer.Certificate().Raw})
-	h, err := hub.New(hub.Config{
+	cfg := hub.Config{
 		Render:  []string{"/proc/self/exe", asWorker},
 		DataDir: filepath.Join(dir, "hub"), Listener: l, URLRoots: shared.balancer, BackupSchedule: scheduleIn(dir), Log: slog.New(slog.NewTextHandler(shared.logs, nil)),
-	})
+	}
+	if os.Getenv(envPlanted) != "" {
+		if err := plantInSettings(&cfg, dir); err != nil {
+			return nil, err
+		}
+	}
+	h, err := hub.New(cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -58,6 +58,8 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	switch resource := a.GetResource().GroupResource(); {
 	case ok && resource == objects.Receivers.GroupResource():
 		return fenceReceiver(updated)
+	case ok && resource == objects.Sources.GroupResource():
+		return keepURLFromAudit(ctx, updated)
 	case !ok || resource != objects.Rollouts.GroupResource():
 		return nil
 	case a.GetOperation() == admission.Create || !was:

@@ -4,10 +4,37 @@ import (
 	"context"
 	"fmt"
 
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apiserver/pkg/audit"
 	"k8s.io/apiserver/pkg/warning"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/pull"
 )
+
+// keepURLFromAudit handles a Source whose URL has a login or a query. Released versions accepted that, so it is not
+// refused. The audit event gets the object without them, in place of the request's body.
+func keepURLFromAudit(ctx context.Context, source *unstructured.Unstructured) error {
+	address, _, _ := unstructured.NestedString(source.Object, "spec", "url") // the schema reports another type
+	clean := pull.WithoutCredentials(address)
+	if clean == address {
+		return nil
+	}
+	warning.AddWarning(ctx, "", "everyone who may read this Source can read the login or the query in spec.url: put credentials into a Secret")
+	logged := source.DeepCopy()
+	logged.SetManagedFields(nil)
+	unstructured.RemoveNestedField(logged.Object, "metadata", "annotations", corev1.LastAppliedConfigAnnotation)
+	if err := unstructured.SetNestedField(logged.Object, clean, "spec", "url"); err != nil {
+		return err
+	}
+	body, err := logged.MarshalJSON()
+	if err != nil {
+		return err
+	}
+	audit.LogRequestPatch(ctx, body)
+	return nil
+}
 
 // warnOfIgnoredFields names the fields that a source of this type does not read. They are not refused, because
 // released versions accepted them, and a source whose type has changed may still have them.

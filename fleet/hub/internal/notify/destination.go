@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/internal/redact"
 )
 
 // The keys of a Receiver's Secret.
@@ -93,7 +94,6 @@ func NewDestination(spec *api.ReceiverSpec, secret map[string][]byte, hubURL str
 			return nil, errors.New(keyCA + " holds no PEM certificate")
 		}
 	}
-	slices.SortFunc(d.secrets, func(a, b string) int { return len(b) - len(a) })
 	return d, nil
 }
 
@@ -146,7 +146,7 @@ func (d *Destination) setAuthorization(token, username, password string) error {
 		d.authorization, d.secrets = "Bearer "+token, append(d.secrets, token)
 	case username != "":
 		encoded := base64.StdEncoding.EncodeToString([]byte(username + ":" + password))
-		d.authorization, d.secrets = "Basic "+encoded, append(d.secrets, encoded, password)
+		d.authorization, d.secrets = "Basic "+encoded, append(d.secrets, password)
 	}
 	return nil
 }
@@ -168,9 +168,4 @@ func (d *Destination) setSigningKeys(written []string) error {
 	return nil
 }
 
-func (d *Destination) redact(text string) string {
-	for _, secret := range d.secrets {
-		text = strings.ReplaceAll(text, secret, "[redacted]")
-	}
-	return text
-}
+func (d *Destination) redact(text string) string { return redact.Text(text, d.secrets...) }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/redact"
 	"github.com/atollhq/atoll/internal/contract/telemetry"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -107,10 +108,25 @@ func (r *Receiver) send(ctx context.Context, p payload) telemetry.Outcome {
 	}
 	defer func() { _ = response.Body.Close() }()
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 16<<10)) // the status decides
+	secrets := r.secrets()
 	if code := response.StatusCode; code == http.StatusUnauthorized || code == http.StatusForbidden {
 		_ = r.readHeaders() // the credentials may have been rotated; a bad file leaves the old ones
 	}
+	if response.StatusCode/100 != 2 { // the site shows the answer in its status; a success may be in protobuf
+		body = []byte(redact.Text(string(body), secrets...))
+	}
 	return r.outcomeOf(response, body, p)
+}
+
+// secrets returns what may be a credential in the requests to the receiver.
+func (r *Receiver) secrets() []string {
+	secrets := redact.InURL(r.url)
+	for name, values := range *r.headers.Load() {
+		if name != "User-Agent" {
+			secrets = append(secrets, redact.InHeader(values[0])...)
+		}
+	}
+	return secrets
 }
 
 // outcomeOf drops a batch only for an answer that blames the data. A wrong URL or credential can be corrected.

@@ -10,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/internal/redact"
 )
 
 // Commit is the metadata of a commit.
@@ -37,7 +38,8 @@ func (s *Sources) Tree(ctx context.Context, source *api.Source, commit string) (
 		return s.archives.Stored("sha256:" + commit)
 	}
 	if IsArchive(commit) {
-		return s.archives.FetchWithin(ctx, source.Spec.URL, "sha256:"+commit, source.Spec.MaxBytes)
+		files, err := s.archives.FetchWithin(ctx, source.Spec.URL, "sha256:"+commit, source.Spec.MaxBytes)
+		return files, redact.Error(err, redact.InURL(source.Spec.URL)...)
 	}
 	if source.Name == objects.DefaultSource {
 		return s.server.Tree(s.repositoryOf(commit), commit)

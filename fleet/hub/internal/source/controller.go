@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/hub/internal/objects"
 	"github.com/atollhq/atoll/fleet/internal/hub/controller"
+	"github.com/atollhq/atoll/fleet/internal/redact"
 	"github.com/atollhq/atoll/fleet/pull"
 )
 
@@ -129,6 +130,7 @@ func (s *Sources) pull(ctx context.Context, name string) (string, bool, error) {
 		remote.MaxFileBytes = maxOtherFileBytes
 	}
 	commit, changed, err := s.server.Pull(ctx, name, remote, &output)
+	err = redact.Error(err, append(redact.InURL(remote.URL), remote.Password)...)
 	s.reportPulled(ctx, name, commit, err)
 	if err != nil && output.Len() > 0 && !errors.Is(err, git.ErrUnreachable) {
 		err = fmt.Errorf("%w: %s", err, output.String())

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/redact"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -351,7 +352,7 @@ func (p *provider) claimsOf(ctx context.Context, m *metadata, token *oauth2.Toke
 			err = info.Claims(&more)
 		}
 		if err != nil {
-			return nil, remedy.Wrap(fmt.Errorf("ask the provider's UserInfo endpoint: %s", excerpt(redact(err.Error(), token.AccessToken))),
+			return nil, remedy.Wrap(fmt.Errorf("ask the provider's UserInfo endpoint: %s", excerpt(redact.Text(err.Error(), token.AccessToken))),
 				"let the hub reach that endpoint, or have the provider put the name and the groups into the ID token")
 		}
 		if info.Subject != subject {
@@ -387,20 +388,11 @@ func refusesClient(refusal *oauth2.RetrieveError) bool {
 func explainTokenError(err error, secrets ...string) error {
 	var refusal *oauth2.RetrieveError
 	if !errors.As(err, &refusal) {
-		return remedy.Wrap(fmt.Errorf("the identity provider does not answer: %s", excerpt(redact(err.Error(), secrets...))), "try again, or use a local token meanwhile")
+		return remedy.Wrap(fmt.Errorf("the identity provider does not answer: %s", excerpt(redact.Text(err.Error(), secrets...))), "try again, or use a local token meanwhile")
 	}
-	said := excerpt(redact(strings.TrimSpace(refusal.Response.Status+" "+refusal.ErrorCode+" "+refusal.ErrorDescription), secrets...))
+	said := excerpt(redact.Text(strings.TrimSpace(refusal.Response.Status+" "+refusal.ErrorCode+" "+refusal.ErrorDescription), secrets...))
 	if refusesClient(refusal) {
 		return remedy.Wrap(fmt.Errorf("the identity provider refuses the hub as a client: %s", said), "check --sso-client-id and the secret in --sso-client-secret-file")
 	}
 	return remedy.Wrap(fmt.Errorf("the token endpoint answers %s", said), "sign in again; if that fails too, read the provider's log")
-}
-
-func redact(text string, secrets ...string) string {
-	for _, secret := range secrets {
-		if secret != "" {
-			text = strings.ReplaceAll(text, secret, "[redacted]")
-		}
-	}
-	return text
 }

@@ -63,14 +63,14 @@ func sourceView(s *api.Source) dashboard.Source {
 	out := dashboard.Source{
 		Name: s.Name, Type: spec.Type, URL: pull.WithoutCredentials(spec.URL), Branch: spec.Branch, Path: spec.Path,
 		Webhook: spec.WebhookSecretRef != "", Verified: spec.Verify != nil, Suspended: spec.Suspend,
-		State: st.State, Message: pull.WithoutCredentials(st.Message), Commit: st.Commit, Release: st.Release,
+		State: st.State, Message: st.Message, Commit: st.Commit, Release: st.Release,
 		SignedBy: st.SignedBy, FetchedAt: timeView(st.FetchedAt),
 	}
 	if spec.Interval != nil && spec.Interval.Duration > 0 {
 		out.Interval = dashboard.Span(spec.Interval.Duration)
 	}
 	if st.Refused != nil {
-		out.RefusedCommit, out.RefusedReason = st.Refused.Commit, pull.WithoutCredentials(st.Refused.Reason)
+		out.RefusedCommit, out.RefusedReason = st.Refused.Commit, st.Refused.Reason
 	}
 	return out
 }
