@@ -70,6 +70,8 @@ type ReportedCommit struct {
 	Description string `json:"description"`
 	// Final is set when the state can no longer change.
 	Final bool `json:"final,omitempty"`
+	// Pipeline is the ID of the GitLab pipeline that holds the status.
+	Pipeline int64 `json:"pipeline,omitempty"`
 	// Delivery is Pending, Posted, or Rejected if the host has refused this commit but accepted a newer one.
 	Delivery string `json:"delivery"`
 }

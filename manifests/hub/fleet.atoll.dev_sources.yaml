@@ -210,6 +210,11 @@ spec:
                         final:
                           description: Final is set when the state can no longer change.
                           type: boolean
+                        pipeline:
+                          description: Pipeline is the ID of the GitLab pipeline that
+                            holds the status.
+                          format: int64
+                          type: integer
                         release:
                           description: Release was made of the commit.
                           type: string

@@ -13,6 +13,8 @@ import (
 
 const (
 	firstRetry, lastRetry = 2 * time.Second, 5 * time.Minute
+	// rateLimitPause is the least that GitHub asks for after a rate limit whose headers name no time.
+	rateLimitPause = time.Minute
 	// maxRefusals ends the attempts for an older commit, which the host may have lost in a force push. It takes the
 	// hub several minutes to reach that number.
 	maxRefusals = 8
@@ -22,6 +24,7 @@ const (
 type outbox struct {
 	failures  int // in a row
 	refusals  int // of an older commit, in a row
+	limits    int // rate limits since the last success
 	notBefore time.Time
 	failed    api.ReportedCommit // the older commit that the pause is for, or zero if the pause is for all
 }
@@ -46,6 +49,10 @@ func (o *outbox) record(report *api.CommitStatusReport, i int, err error, now ti
 	o.failures++
 	o.failed = api.ReportedCommit{}
 	if r, ok := errors.AsType[*refusal](err); ok {
+		if r.isRateLimit() && r.retryAfter == 0 { // GitHub asks for growing pauses, and may ban a client that goes on
+			pause = retry.Exact(rateLimitPause, maxRetryAfter, o.limits)
+			o.limits++
+		}
 		pause = max(pause, r.retryAfter)
 		if i > 0 && r.mayBeOfCommit() && r.retryAfter == 0 {
 			o.failed = *commit

@@ -2,6 +2,7 @@ package commitstatus
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -76,9 +77,17 @@ func (r *refusal) mayBeOfCommit() bool {
 	return false
 }
 
+// isRateLimit also knows GitHub's secondary rate limit, which only its text tells from a token without the right. Older
+// Enterprise Servers call that limit abuse detection.
+func (r *refusal) isRateLimit() bool {
+	text := strings.ToLower(r.text)
+	saysSo := strings.Contains(text, "rate limit") || strings.Contains(text, "abuse detection")
+	return r.status == http.StatusTooManyRequests || (r.status == http.StatusForbidden && saysSo)
+}
+
 func (r *refusal) remedy() string {
 	switch {
-	case r.retryAfter > 0, r.status == http.StatusTooManyRequests, r.status == http.StatusConflict, r.status >= 500:
+	case r.retryAfter > 0, r.isRateLimit(), r.status == http.StatusConflict, r.status >= 500:
 		return "wait; the hub keeps trying"
 	case r.status/100 == 3:
 		return "the hub follows no redirect: put the repository's present address into spec.url, or set spec.commitStatus.apiURL"
@@ -88,14 +97,28 @@ func (r *refusal) remedy() string {
 	return "check spec.commitStatus.provider and apiURL, and that the token may write to the repository"
 }
 
-func (c *client) post(ctx context.Context, t target, commit string, m message) error {
+// post returns the GitLab pipeline for the commit's next post, or 0. That result is also valid with an error.
+func (c *client) post(ctx context.Context, t target, commit string, m message) (pipeline int64, err error) {
+	pipeline, err = c.send(ctx, t, commit, m)
+	// The pipeline was deleted, or is of another branch than the source now has. The next attempt lets GitLab choose.
+	if r, ok := errors.AsType[*refusal](err); ok && r.status == http.StatusNotFound && strings.Contains(r.text, "pipeline_id") {
+		return 0, remedy.Instead(err, "wait; the hub posts to another pipeline")
+	}
+	if t.provider != api.ProviderGitLab {
+		return 0, err
+	}
+	return cmp.Or(pipeline, m.Pipeline), err
+}
+
+// send returns the pipeline that the answer names, or 0.
+func (c *client) send(ctx context.Context, t target, commit string, m message) (pipeline int64, err error) {
 	body, err := json.Marshal(m)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url+commit, bytes.NewReader(body))
 	if err != nil {
-		return remedy.Wrap(err, "correct spec.commitStatus.apiURL")
+		return 0, remedy.Wrap(err, "correct spec.commitStatus.apiURL")
 	}
 	request.Header.Set("Authorization", "Bearer "+c.token)
 	request.Header.Set("Content-Type", "application/json")
@@ -103,27 +126,30 @@ func (c *client) post(ctx context.Context, t target, commit string, m message) e
 	request.Header.Set("User-Agent", "atoll-hub")
 	response, err := c.http.Do(request)
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		return remedy.Wrap(err, "put the Git host's CA into the Secret, as ca.crt")
+		return 0, remedy.Wrap(err, "put the Git host's CA into the Secret, as ca.crt")
 	}
 	if err != nil {
-		return remedy.Wrap(err, "check that the hub can reach the Git host; the hub keeps trying")
+		return 0, remedy.Wrap(err, "check that the hub can reach the Git host; the hub keeps trying")
 	}
 	defer func() { _ = response.Body.Close() }()
 	r := &refusal{host: request.URL.Host, status: response.StatusCode, retryAfter: retryAfter(response.Header, time.Now())}
-	var answer struct{ Message any }                                                   // GitLab's may be an object
+	var answer struct {
+		Message  any   // GitLab's may be an object
+		Pipeline int64 `json:"pipeline_id"`
+	}
 	_ = json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(&answer) // the status says enough
 	if answer.Message != nil {
 		r.text = describe(strings.ReplaceAll(fmt.Sprint(answer.Message), c.token, "[redacted]"))
 	}
 	switch {
 	case r.status/100 == 2 && strings.Contains(response.Header.Get("Content-Type"), "json"):
-		return nil
+		return answer.Pipeline, nil
 	case r.status/100 == 2:
 		r.text = "the answer is not JSON, and may be a login page"
 	case t.provider == api.ProviderGitLab && strings.HasPrefix(r.text, "Cannot transition status via :run from :running"):
-		return nil
+		return 0, nil
 	}
-	return remedy.Wrap(r, "%s", r.remedy())
+	return 0, remedy.Wrap(r, "%s", r.remedy())
 }
 
 // retryAfter returns the pause that a rate limit asks for, or 0.

@@ -24,6 +24,9 @@ func TestTargetOf(t *testing.T) {
 	for _, row := range []struct{ provider, url, apiURL, want string }{
 		{"GitHub", "git@github.com:acme/shops.git", "", "https://api.github.com/repos/acme/shops"},
 		{"GitHub", "https://ann:pw@git.test/acme/shops/", "", "https://git.test/api/v3/repos/acme/shops"},
+		{"GitHub", "https://Acme.ghe.com/acme/shops.git", "", "https://api.acme.ghe.com/repos/acme/shops"},
+		{"GitHub", "acme@acme.ghe.com:acme/shops.git", "", "https://api.acme.ghe.com/repos/acme/shops"},
+		{"GitHub", "https://acme-ghe.com/acme/shops", "", "https://acme-ghe.com/api/v3/repos/acme/shops"},
 		{"GitLab", "ssh://git@git.test:2222/acme/it/shops.git", "", "https://git.test/api/v4/projects/acme%2Fit%2Fshops"},
 		{"GitLab", "https://git.test/lab/acme/shops.git", "https://git.test/lab/api/v4/", "https://git.test/lab/api/v4/projects/acme%2Fshops"},
 		{"Gitea", "https://git.test:3000/tea/acme/shops.git", "", "https://git.test:3000/tea/api/v1/repos/acme/shops"},
@@ -84,7 +87,8 @@ func TestPost(t *testing.T) {
 		t.Cleanup(host.Close)
 		ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: host.Certificate().Raw})
 		c := checktest.Must(newClient(map[string][]byte{"password": []byte("tulip\r\n"), "ca.crt": ca}))
-		got, err := "posted", c.post(t.Context(), checktest.Must(targetOf(sourceAt("GitLab", host.URL+"/a/b.git", ""))), "c0ffee", message{})
+		got := "posted"
+		_, err := c.post(t.Context(), checktest.Must(targetOf(sourceAt("GitLab", host.URL+"/a/b.git", ""))), "c0ffee", message{})
 		if err != nil {
 			got = explain(err)
 		}

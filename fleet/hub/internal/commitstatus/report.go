@@ -29,7 +29,10 @@ type facts struct {
 func update(report api.CommitStatusReport, f facts) api.CommitStatusReport {
 	commits := slices.Clone(report.Commits)
 	put := func(c api.ReportedCommit) {
-		commits = slices.DeleteFunc(commits, func(old api.ReportedCommit) bool { return old.Commit == c.Commit })
+		if i := slices.IndexFunc(commits, func(old api.ReportedCommit) bool { return old.Commit == c.Commit }); i >= 0 {
+			c.Pipeline = commits[i].Pipeline // the new status must replace the old one
+			commits = slices.Delete(commits, i, i+1)
+		}
 		commits = slices.Insert(commits, 0, c)
 	}
 	for _, r := range f.releases {

@@ -70,6 +70,8 @@ func defaultAPI(provider string, web url.URL) string {
 		return web.String() + "/api/v1"
 	case host == "github.com", host == "ssh.github.com":
 		return "https://api.github.com"
+	case strings.HasSuffix(host, ".ghe.com"): // GitHub Enterprise Cloud with data residency
+		return "https://api." + host
 	}
 	return web.String() + "/api/v3" // GitHub Enterprise Server
 }
@@ -82,6 +84,8 @@ type message struct {
 	Context     string `json:"context,omitempty"`
 	Name        string `json:"name,omitempty"` // GitLab's word for the context
 	Ref         string `json:"ref,omitempty"`  // or GitLab may pick the pipeline of the merged branch
+	// Pipeline keeps GitLab from choosing whichever pipeline of the commit is newest.
+	Pipeline int64 `json:"pipeline_id,omitempty"`
 }
 
 func (t target) message(c api.ReportedCommit, hubURL string) message {
@@ -102,7 +106,7 @@ func (t target) message(c api.ReportedCommit, hubURL string) message {
 		m.State, m.Context = state, t.context
 		return m
 	}
-	m.State, m.Name, m.Ref = atGitLab, t.context, t.branch
+	m.State, m.Name, m.Ref, m.Pipeline = atGitLab, t.context, t.branch, c.Pipeline
 	if c.State == api.CommitRollingOut { // GitLab refuses to update a running status, so a wave would go stale
 		m.Description = c.Release + " is rolling out"
 	}

@@ -74,14 +74,14 @@ func (w *worker) step(ctx context.Context, source *api.Source) error {
 	}
 	*w.report = update(*w.report, f)
 	if i := w.outbox.next(w.report.Commits, time.Now()); i >= 0 {
-		err := w.post(ctx, source, t, w.report.Commits[i])
+		err := w.post(ctx, source, t, &w.report.Commits[i])
 		w.outbox.record(w.report, i, err, time.Now())
 	}
 	return nil
 }
 
-// post reads the Secret each time, so that a new token needs no restart.
-func (w *worker) post(ctx context.Context, source *api.Source, t target, commit api.ReportedCommit) error {
+// post reads the Secret each time, so that a new token needs no restart. It records the commit's pipeline.
+func (w *worker) post(ctx context.Context, source *api.Source, t target, commit *api.ReportedCommit) error {
 	const try = "create a Secret in " + objects.SecretsNamespace + " with an API token as password, and name it in spec.commitStatus.secretRef"
 	name := cmp.Or(source.Spec.CommitStatus.SecretRef, source.Spec.SecretRef)
 	if name == "" {
@@ -95,7 +95,7 @@ func (w *worker) post(ctx context.Context, source *api.Source, t target, commit 
 	if err != nil {
 		return fmt.Errorf("secret %s: %w", name, err)
 	}
-	err = c.post(ctx, t, commit.Commit, t.message(commit, w.HubURL))
+	commit.Pipeline, err = c.post(ctx, t, commit.Commit, t.message(*commit, w.HubURL))
 	if err != nil {
 		return fmt.Errorf("commit %s: %w", prose.ShortCommit(commit.Commit), err)
 	}
