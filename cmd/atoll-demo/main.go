@@ -33,8 +33,6 @@ func run(args []string) int {
 		err = runHub(ctx, args[2], args[3], log)
 	case len(args) == 6 && args[1] == "demo-sites":
 		err = sites{hubURL: args[2], caFile: args[3], name: args[4], count: args[5]}.run(ctx, os.Stdin, log)
-	case len(args) == 4 && args[1] == "demo-editor":
-		err = bindEditor(ctx, args[2], args[3])
 	case len(args) == 2 && args[1] == "render":
 		err = render.Serve(os.Stdin, os.Stdout)
 	default:

@@ -22,14 +22,14 @@ func Command(s Streams, backup *cli.Command) *cli.Command {
 		Usage: "manage sites, releases and rollouts through the hub",
 		Description: "Commands use the hub that --kubeconfig or ATOLL_FLEET_KUBECONFIG names, otherwise the one saved by\n" +
 			"`atoll fleet login`, otherwise a hub on this machine.\n\n" +
-			"Examples:\n\n   atoll fleet login https://hub.example --token atollu_...\n" +
+			"Examples:\n\n   echo atolluser1... | atoll fleet login\n" +
 			"   atoll fleet site add store-0421 --label region=south --timezone America/Chicago\n   atoll fleet status",
 		Subcommands: slices.Concat(
 			[]*cli.Command{fleetLogin(s), fleetLogout(s), fleetWhoami(s), fleetStatus(s), fleetSite(s), fleetApp(s), fleetRelease(s), fleetRollout(s), fleetWindow(s), fleetWhy(s)},
 			[]*cli.Command{fleetAlerts(s), fleetAvailability(s), fleetReceiver(s), fleetService(s), fleetHost(s), fleetRun(s)},
 			[]*cli.Command{fleetKubectl(s), fleetSSH(s), fleetTunnel(s), fleetRecording(s)},
 			[]*cli.Command{fleetAdopt(s), fleetLeave(s), fleetHub(s)},
-			[]*cli.Command{fleetInit(s), fleetEnroll(s), fleetMedia(s)},
+			[]*cli.Command{fleetInit(s), fleetClone(s), fleetEnroll(s), fleetMedia(s)},
 			repositoryCommands(s),
 			[]*cli.Command{fleetSource(s), fleetSecret(s), fleetRegistry(s), fleetToken(s), fleetUser(s), fleetKubeconfig(s), fleetCredential(s), fleetGitCredential(s), backup},
 		),

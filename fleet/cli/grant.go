@@ -20,7 +20,7 @@ import (
 // grantFlags choose a role and the sites at which it applies.
 func grantFlags(more ...cli.Flag) []cli.Flag {
 	return append(more,
-		&cli.StringFlag{Name: "role", Usage: "role to grant: viewer, operator or admin"},
+		&cli.StringFlag{Name: "role", Usage: "role to grant: one for the whole hub, such as atoll-fleet-admin, or viewer, operator or admin for sites"},
 		cmdline.Selector("the sites of the grant (all if omitted)"),
 		sessionsFlag(),
 		&cli.StringFlag{Name: "team", Usage: "grant viewer or operator for this team's repository, apps and namespaces, instead of for sites"},
@@ -29,6 +29,16 @@ func grantFlags(more ...cli.Flag) []cli.Flag {
 
 // granterOf checks the flags, and returns the function that stores their grant. The function is nil without a role.
 func granterOf(c *cli.Context, s Streams, to api.Subject) (func(*hubclient.Client) (made string, err error), error) {
+	if isHubRole(c.String("role")) {
+		b, err := hubBindingOf(c, to)
+		return func(h *hubclient.Client) (string, error) {
+			if err := h.BindRole(c.Context, b); err != nil {
+				return "", fmt.Errorf("grant the role %s: %w", b.Role, err)
+			}
+			warnOfLimitedGrants(c.Context, s.Err, h, to)
+			return fmt.Sprintf("%s has the role %s", to.Name, b.Role), nil
+		}, err
+	}
 	if c.IsSet("team") {
 		g, err := teamGrantOf(c, to.Kind, to.Name)
 		return func(h *hubclient.Client) (string, error) {
@@ -59,7 +69,7 @@ func grantOf(c *cli.Context, kind, name string) (*api.Grant, error) {
 		return nil, nil
 	}
 	if _, ok := access.ParseRole(role); !ok {
-		return nil, argument.Wrong(remedy.Wrap(fmt.Errorf("there is no role %q", role), "use --role viewer, operator or admin"))
+		return nil, unknownRole(role)
 	}
 	g := &api.Grant{
 		TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Grant"},
@@ -99,11 +109,12 @@ func subjectOf(c *cli.Context, s Streams) (api.Subject, error) {
 func userGrant(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "grant",
-		Usage:     "grant a user or group a role at some sites, or in a team",
+		Usage:     "grant a user or group a role at the hub, at some sites, or in a team",
 		ArgsUsage: "NAME",
-		Description: "A user who has any grant can act only at the sites that grants select, whatever RBAC allows.\n" +
-			"A user who has only grants with --team gets those teams' own apps and nothing else.\nGrants are API objects: kubectl get grants,teamgrants.\n\n" +
-			"Examples:\n\n   atoll fleet user grant ann --role viewer --sites region=south\n   atoll fleet user grant --of-group support --role operator --sites 'region in (south,east)'\n" +
+		Description: rolesHelp + "You can grant only a hub role that you hold.\n" +
+			"A user who has any role for sites can act only at those sites, whatever hub roles allow.\n" +
+			"A user who has only grants with --team gets those teams' own apps and nothing else.\n\n" +
+			"Examples:\n\n   atoll fleet user grant bob --role atoll-fleet-editor\n   atoll fleet user grant ann --role viewer --sites region=south\n   atoll fleet user grant --of-group support --role operator --sites 'region in (south,east)'\n" +
 			"   atoll fleet user grant --of-group acme --team loyalty --role operator",
 		Flags: hubFlags(grantFlags(&cli.StringFlag{Name: "of-group", Usage: "grant the role to this group instead of a user"})...),
 		Action: func(c *cli.Context) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/pkg/remedy"
@@ -46,7 +47,7 @@ func grantRows(ctx context.Context, h *hubclient.Client) ([]grantRow, error) {
 func userGrants(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "grants",
-		Usage:       "list the grants for sites and for teams",
+		Usage:       "list the Grant and TeamGrant objects behind the roles for sites and teams",
 		Description: "Example:\n\n   atoll fleet user grants --team loyalty",
 		Flags:       hubFlags(teamFilterFlag(), outputFlag(listFormats)),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
@@ -58,7 +59,7 @@ func userGrants(s Streams) *cli.Command {
 			return printList(c, s, "GRANT\tSUBJECTS\tROLE\tTEAM\tSITES\tSESSIONS", rows, func(g grantRow) []any {
 				var subjects []string
 				for _, one := range g.Subjects {
-					subjects = append(subjects, strings.ToLower(one.Kind)+":"+one.Name)
+					subjects = append(subjects, subjectText(one))
 				}
 				return []any{g.Name, strings.Join(subjects, ","), g.Role, cmp.Or(g.Team, "-"), cmp.Or(g.Sites, "-"), strings.Join(g.Sessions, ",")}
 			})
@@ -69,42 +70,61 @@ func userGrants(s Streams) *cli.Command {
 func userRevoke(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:      "revoke",
-		Usage:     "remove a user or group from one team, or from all grants",
+		Usage:     "take from a user or group one role, or all roles for sites and teams",
 		ArgsUsage: "NAME",
-		Description: "Open watches and sessions end within seconds. Tokens stay valid, and RBAC alone decides for a user who has no grant left.\n\n" +
-			"Examples:\n\n   atoll fleet user revoke --of-group acme --team loyalty\n   atoll fleet user revoke ann",
+		Description: "Open watches and sessions end within seconds. Tokens stay valid, and hub roles alone decide for a user who has no other role left.\n" +
+			"A hub role is revoked only if --role names it.\n\n" +
+			"Examples:\n\n   atoll fleet user revoke --of-group acme --team loyalty\n   atoll fleet user revoke ann\n   atoll fleet user revoke bob --role atoll-fleet-editor",
 		Flags: hubFlags(
 			&cli.StringFlag{Name: "of-group", Usage: "revoke the grants of this group instead of a user"},
 			&cli.StringFlag{Name: "team", Usage: "revoke only the grants for this team"},
+			&cli.StringFlag{Name: "role", Usage: "revoke only this role"},
 		),
 		Action: func(c *cli.Context) error {
 			subject, err := subjectOf(c, s)
 			if err != nil {
 				return err
 			}
+			role := c.String("role")
+			if isHubRole(role) {
+				return revokeHubRole(c, s, subject)
+			}
+			if _, ok := access.ParseRole(role); !ok && c.IsSet("role") {
+				return unknownRole(role)
+			}
 			h, err := connectHub(c)
 			if err != nil {
 				return err
 			}
-			rows, err := grantRows(c.Context, h)
-			if err != nil {
-				return err
+			err = revokeGrants(c, s, h, subject)
+			if kept := keptHubRoles(c.Context, h, subject); len(kept) > 0 {
+				fmt.Fprintf(s.Err, "Note: %s keeps %s; revoke a hub role with --role.\n", subject.Name, strings.Join(kept, ", "))
 			}
-			rows = slices.DeleteFunc(rows, func(g grantRow) bool {
-				return !slices.Contains(g.Subjects, subject) || (c.IsSet("team") && (g.Team == "" || g.Team != c.String("team")))
-			})
-			if len(rows) == 0 {
-				return remedy.Wrap(fmt.Errorf("%s %q has no such grant", strings.ToLower(subject.Kind), subject.Name),
-					"see `atoll fleet user grants`; a user may also have a group's grant")
-			}
-			for _, g := range rows {
-				others := slices.DeleteFunc(g.Subjects, func(one api.Subject) bool { return one == subject })
-				if err := h.SetSubjects(c.Context, g.Team != "", g.Name, g.version, others); err != nil {
-					return fmt.Errorf("revoke grant %s: %w", g.Name, err)
-				}
-				fmt.Fprintf(s.Err, "grant %s revoked\n", g.Name)
-			}
-			return nil
+			return err
 		},
 	}
+}
+
+func revokeGrants(c *cli.Context, s Streams, h *hubclient.Client, subject api.Subject) error {
+	rows, err := grantRows(c.Context, h)
+	if err != nil {
+		return err
+	}
+	rows = slices.DeleteFunc(rows, func(g grantRow) bool {
+		otherTeam := c.IsSet("team") && (g.Team == "" || g.Team != c.String("team"))
+		otherRole := c.IsSet("role") && g.Role != c.String("role")
+		return !slices.Contains(g.Subjects, subject) || otherTeam || otherRole
+	})
+	if len(rows) == 0 {
+		return remedy.Wrap(fmt.Errorf("%s %q has no such grant", strings.ToLower(subject.Kind), subject.Name),
+			"see `atoll fleet user roles`; a user may also have a group's grant")
+	}
+	for _, g := range rows {
+		others := slices.DeleteFunc(g.Subjects, func(one api.Subject) bool { return one == subject })
+		if err := h.SetSubjects(c.Context, g.Team != "", g.Name, g.version, others); err != nil {
+			return fmt.Errorf("revoke grant %s: %w", g.Name, err)
+		}
+		fmt.Fprintf(s.Err, "grant %s revoked\n", g.Name)
+	}
+	return nil
 }

@@ -20,7 +20,7 @@ import (
 func fleetLogout(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "logout",
-		Usage: "end your login, and remove what atoll fleet login has saved",
+		Usage: "end your login, and remove the saved token and kubeconfig",
 		Description: "The hub ends a token of single sign-on, so copies of it stop working too, such as a registry client's.\n" +
 			"A local token may be in use elsewhere, and stays valid until `atoll fleet user delete` deletes it.\n\n" +
 			"Examples:\n\n   atoll fleet logout\n   atoll fleet logout --local",

@@ -64,19 +64,26 @@ func fleetGitCredential(s Streams) *cli.Command {
 		Name:      "git-credential",
 		Usage:     "give git the token of your login; git runs this as a credential helper",
 		ArgsUsage: "get",
-		Description: "The helper answers only for the hub that you are logged in to.\n\n" +
+		Description: "The helper answers only for the hub that you are logged in to. `atoll fleet clone` and `atoll fleet init` configure it.\n\n" +
 			"Example:\n\n   git config --global credential.https://hub.example.helper '!atoll fleet git-credential'",
 		Flags: hubFlags(),
 		Action: func(c *cli.Context) error {
 			operation, err := oneArgument(c, "operation")
-			if err != nil || operation != "get" { // git also sends store and erase, which a helper may ignore
+			if err != nil || (operation != "get" && operation != "erase") { // git also sends store, which a helper may ignore
 				return err
 			}
 			config, err := hubConfig(c)
+			if err != nil && operation == "erase" { // nothing is saved, so nothing was refused
+				return nil
+			}
 			if err != nil {
 				return err
 			}
-			if token := strings.TrimSpace(config.BearerToken); token != "" && gitAsksFor(s.In, config.Host) {
+			switch token := strings.TrimSpace(config.BearerToken); {
+			case token == "" || !gitAsksFor(s.In, config.Host):
+			case operation == "erase": // the hub has answered 401
+				fmt.Fprintf(s.Err, "%s refuses your login: %s\n", config.Host, askForToken)
+			default:
 				_, err = fmt.Fprintf(s.Out, "username=atoll\npassword=%s\n", token)
 			}
 			return err

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -13,6 +14,8 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
 	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func fleetToken(s Streams) *cli.Command {
@@ -126,17 +129,20 @@ func deleteThing(s Streams, what, usage string, remove func(*hubclient.Client, c
 func fleetUser(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "user",
-		Usage: "manage user tokens and grants",
+		Usage: "manage users' tokens and roles",
 		Subcommands: []*cli.Command{
 			{
 				Name:      "create",
-				Usage:     "create a user token; --role or RBAC sets the user's permissions",
+				Usage:     "create a user token, and grant the user a role",
 				ArgsUsage: "NAME",
-				Description: "The token works for atoll fleet login, for kubectl, and as the password of git.\n\n" +
-					"Examples:\n\n   atoll fleet user create alice --role operator --sites region=south\n   atoll fleet user create --expires 720h --note CI ci-pusher\n   kubectl create clusterrolebinding alice --clusterrole atoll-fleet-editor --user alice",
+				Description: "The token works for atoll fleet login, for kubectl, and as the password of git.\n" +
+					"At a terminal, the command also prints the line with which the user logs in.\n\n" + rolesHelp +
+					"Examples:\n\n   atoll fleet user create --role atoll-fleet-admin --login-key ann | atoll fleet login\n" +
+					"   atoll fleet user create alice --role operator --sites region=south\n   atoll fleet user create --role atoll-fleet-editor --expires 720h --note CI ci-pusher",
 				Flags: hubFlags(grantFlags(
 					&cli.StringSliceFlag{Name: "group", Usage: "group of the user, for role bindings and grants; repeatable"},
 					&cli.DurationFlag{Name: "expires", Usage: "how long the token is valid; 0 never expires"},
+					&cli.BoolFlag{Name: "login-key", Usage: "print a login key for atoll fleet login instead of the bare token"},
 					&cli.StringFlag{Name: "note", Usage: "free text that describes the token"},
 					outputFlag(allFormats),
 				)...),
@@ -144,6 +150,9 @@ func fleetUser(s Streams) *cli.Command {
 					name, err := oneArgument(c, "user")
 					if err != nil {
 						return err
+					}
+					if format := c.String("output"); c.Bool("login-key") && (format == "json" || format == "yaml") {
+						return argument.Wrong(remedy.Wrap(errors.New("--login-key prints only the key"), "leave out --output"))
 					}
 					grant, err := granterOf(c, s, api.Subject{Kind: "User", Name: name})
 					if err != nil {
@@ -163,11 +172,7 @@ func fleetUser(s Streams) *cli.Command {
 					if err != nil {
 						return err
 					}
-					return printAs(s, c.String("output"), made, func(w io.Writer) error {
-						fmt.Fprintf(s.Err, "The token of %s is shown only once.\n", made.User)
-						_, err := fmt.Fprintln(w, made.Token)
-						return err
-					})
+					return printAs(s, c.String("output"), made, func(io.Writer) error { return printUserToken(s, made, c.Bool("login-key")) })
 				},
 			},
 			{
@@ -185,7 +190,7 @@ func fleetUser(s Streams) *cli.Command {
 					})
 				}),
 			},
-			userGrant(s), userGrants(s), userRevoke(s),
+			userGrant(s), userRoles(s), userGrants(s), userRevoke(s),
 			deleteThing(s, "user", "delete a user token; it stops working within ten seconds", (*hubclient.Client).DeleteUserToken),
 		},
 	}

@@ -88,19 +88,8 @@ func (c Client) pinned(ctx context.Context, token string) (Client, error) {
 	if err != nil || pin == "" {
 		return c, err
 	}
-	blind := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true} //nolint:gosec // what comes is compared with the pin, and nothing is sent
-	answer, _, err := c.callWith(ctx, blind, http.MethodGet, wire.PathTrust, nil)
-	if err == nil && Pin(answer.Roots) != pin { // a hub that is replacing its CA has two answers
-		answer, _, err = c.callWith(ctx, blind, http.MethodGet, wire.PathTrust+"?"+queryPin+"="+url.QueryEscape(pin), nil)
-	}
-	if err != nil {
-		return c, fmt.Errorf("ask %s who it is: %w", c.URL, err)
-	}
-	if Pin(answer.Roots) != pin {
-		return c, remedy.Wrap(fmt.Errorf("%s is not the hub for which the token was made", c.URL), "check the address, and make a new token if the hub has a new authority")
-	}
-	c.Own = answer.Roots
-	return c, nil
+	c.Own, err = c.PinnedRoots(ctx, pin)
+	return c, err
 }
 
 // Renew asks for a new certificate of the same key. The old one may have expired.

@@ -77,7 +77,7 @@ func TestAPlannerCannotPushOrDecrypt(t *testing.T) {
 	editor.expect(c, false, "something new")
 	planner.expect(c, false, "something new")
 	planner.expect(c, true, "403 ")
-	newPlanUser(t, "plan-viewer", "atoll-fleet-viewer").expect(c, false, "--clusterrole atoll-fleet-planner")
+	newPlanUser(t, "plan-viewer", "atoll-fleet-viewer").expect(c, false, "--role atoll-fleet-planner")
 	planUser{}.expect(c, false, "401 ")
 	for _, args := range [][]string{{"push", planner.gitURL, "HEAD:refs/heads/other"}, {"ls-remote", planner.gitURL}} {
 		if out, err := c.try(args...); err == nil || !strings.Contains(out, "403") {

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/atollhq/atoll/fleet/hub/internal/auth"
 	"github.com/atollhq/atoll/fleet/hub/internal/download"
 	"github.com/atollhq/atoll/fleet/hub/internal/route"
 	"github.com/atollhq/atoll/fleet/hub/internal/status"
@@ -32,7 +33,9 @@ func (h *Hub) routeGroups(ready http.HandlerFunc) []route.Group {
 		group("Images", h.registryRoutes(), p.siteImages.Routes(p.gate)),
 		group("Runs and host updates", h.runRoutes()),
 		group("Enrolment", p.gateway.EnrolmentRoutes()),
-		group("Users", p.users.Routes(p.gate, p.audit.Record, p.gateway.Reach().Recheck), p.logins.Routes()),
+		group("Users",
+			auth.Roles{Gate: p.gate, Objects: p.objects, Audit: p.audit.Record}.Routes(),
+			p.users.Routes(auth.Address{URL: h.URL(), CAPin: p.gateway.TokenPin}, p.audit.Record, p.gateway.Reach().Recheck), p.logins.Routes()),
 		group("Access to sites", p.proxyRoutes(siteAPIs), p.gateway.SessionRoutes()),
 		group("Keys", p.gateway.KeyRoutes(), h.rekeyRoutes(), p.appCA.Routes(p.gate)),
 		group("Backups and recovery", p.siteBackupRoutes(), p.recovery.Routes(p.gate)),

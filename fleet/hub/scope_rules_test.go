@@ -95,6 +95,7 @@ var scopeRules = map[scopeRule][]string{
 	refused: {
 		"GET /v1/releases/{release}/rendered > GET /v1/releases/newest/rendered?site=new&adopt=", "GET /v1/app-ca/all.crl",
 		"POST /v1/enrol-tokens", "DELETE /v1/enrol-tokens/{id}", "GET /v1/waiting", "POST /v1/waiting/{code}/approve", "GET /v1/spares",
+		"POST /v1/role-bindings", "POST /v1/role-bindings/revoke",
 		"POST /v1/user-tokens", "DELETE /v1/user-tokens/{id}", "POST /v1/receivers/{name}/test", "GET /v1/replica/{channel}/{path...}",
 		"/git/ > GET /git/fleet/info/refs?service=git-receive-pack", "/v2/ > POST /v2/till/blobs/uploads/", "DELETE /v1/images/{image...}",
 		"POST /ui/api/rollouts/{name} > POST /ui/api/rollouts/{release}", fleetAPI + "receivers", fleetAPI + "receivers/{name}/status",
@@ -106,7 +107,7 @@ var scopeRules = map[scopeRule][]string{
 		"GET /v1/regions", "POST /v1/regions", "PATCH /v1/regions/{region}", "DELETE /v1/regions/{region}",
 		"/v1/regions/{region}/{path...} > GET /v1/regions/east/v1/status",
 	},
-	needsRole: {"GET /v1/enrol-tokens", "GET /v1/user-tokens", "GET /v1/secrets/recipient", fleetAPI + "grants", fleetAPI + "teamgrants"},
+	needsRole: {"GET /v1/enrol-tokens", "GET /v1/user-tokens", "GET /v1/role-bindings", "GET /v1/secrets/recipient", fleetAPI + "grants", fleetAPI + "teamgrants"},
 	opensAll: {
 		"/git/ > GET /git/fleet/info/refs?service=git-upload-pack", "/git/ > POST /git/fleet/git-upload-pack",
 		"GET /ui/api/releases/{name}/changes > GET /ui/api/releases/{release}/changes", "GET /ui/api/sources",

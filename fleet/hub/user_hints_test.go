@@ -44,7 +44,7 @@ func TestHintsSuitTheUser(t *testing.T) {
 	expectPatterns(t, fleetCommand(t, viewer, "diff --app stove "+release), "no differences at your sites")
 	expectPatterns(t, fleetCommand(t, editor, "diff "+release+" "+release), "no differences\n")
 	_, body := call(t, shared.nobody, editor.token.Token, http.MethodDelete, "/v1/site-backups/hint-south", nil)
-	expectPatterns(t, body, "--clusterrole atoll-fleet-admin")
+	expectPatterns(t, body, "--role atoll-fleet-admin")
 }
 
 func TestGrantsAndReceiversThatSelectNoSite(t *testing.T) {

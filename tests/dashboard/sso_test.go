@@ -245,7 +245,7 @@ func TestSingleSignOn(t *testing.T) {
 	}
 	idp.change(func() { wantNoSecrets(t, h, append([]string{clientSecret, ann.token()}, idp.issued...)...) })
 
-	if out, err := ann.try(h.bin, "fleet", "user", "list"); err == nil || !strings.Contains(out, "--clusterrole atoll-fleet-admin") {
+	if out, err := ann.try(h.bin, "fleet", "user", "list"); err == nil || !strings.Contains(out, "--role atoll-fleet-admin") {
 		t.Errorf("the refusal to list tokens names no role that allows it: %s", out)
 	}
 

@@ -39,12 +39,12 @@ func (p *page) checkTeam(h *realHub, dir, token string) {
 			t.Errorf("%s: want %q, and only the team's own", command, want)
 		}
 	}
-	clone := "git clone -c credential.helper='!atoll fleet git-credential' " + h.url + "/git/loyalty"
+	clone := "atoll fleet clone --team loyalty"
 	asLea("atoll fleet login --ca-file "+h.root+" "+h.url, clone)
-	asLea(clone+` && cd loyalty && git checkout -qB main && git config user.name Lea && git config user.email lea@example.com && mkdir points &&
+	asLea(clone+` && cd loyalty && git config user.name Lea && git config user.email lea@example.com && mkdir points &&
 		echo 'namespace: loyalty' >points/app.yaml && for n in 1 2; do
 			echo "{apiVersion: v1, kind: ConfigMap, metadata: {name: points}, data: {version: v$n}}" >points/a.yaml &&
-			git add -A && git commit -qm "points $n" && git push -q origin main && atoll fleet status --wait || exit; done; echo pushed twice`, "pushed twice")
+			git add -A && git commit -qm "points $n" && git push -q && atoll fleet status --wait || exit; done; echo pushed twice`, "pushed twice")
 	for command, want := range map[string]string{
 		"fleet whoami": "operator of team loyalty", "fleet status": "40 sites", "fleet app list": "points  loyalty", "fleet app show points": "healthy",
 		"fleet release list": "points 2", "fleet release show r-000006": "loyalty at ", "fleet rollout show r-000006-points": "of team loyalty",

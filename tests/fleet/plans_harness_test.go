@@ -63,15 +63,14 @@ func newPullRequestCI(origin *worktree) *pullRequestCI {
 	h, t := origin.h, origin.h.t
 	ci := &pullRequestCI{origin: origin, bin: t.TempDir()}
 	for name, script := range map[string]string{
-		"gh":      `while [ $# -gt 0 ]; do [ "$1" != --body-file ] || cp "$2" comment.md; shift; done`,
-		"atoll":   `exec '` + binary(t) + `' "$@"`,
-		"kubectl": `exec '` + binary(t) + `' kubectl "$@"`,
+		"gh":    `while [ $# -gt 0 ]; do [ "$1" != --body-file ] || cp "$2" comment.md; shift; done`,
+		"atoll": `exec '` + binary(t) + `' "$@"`,
 	} {
 		noError(t, os.WriteFile(filepath.Join(ci.bin, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700))
 	}
 	dir := t.TempDir()
 	setup := sectionsWithCommands(t, pullRequestsPage)[1].blocks[0]
-	if code := ci.shell(dir, setup, "KUBECONFIG="+h.kubeconfig(), "ATOLL_FLEET_KUBECONFIG="+h.kubeconfig()); code != 0 {
+	if code := ci.shell(dir, setup, "ATOLL_FLEET_KUBECONFIG="+h.kubeconfig()); code != 0 {
 		t.Fatalf("the user is not created: exit %d", code)
 	}
 	token, tokenErr := os.ReadFile(filepath.Join(dir, "ci.token"))

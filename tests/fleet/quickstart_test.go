@@ -85,7 +85,15 @@ atoll fleet site add --label region=south --timezone UTC shop1
 atoll fleet token create --group south --uses 5
 KUBECONFIG=~/.config/atoll/hub.kubeconfig kubectl label site shop1 store=0421
 atoll fleet kubeconfig --site demo >~/demo.yaml
-kubectl --kubeconfig ~/demo.yaml get secrets`
+kubectl --kubeconfig ~/demo.yaml get secrets
+atoll fleet user create --role atoll-fleet-editor --login-key bob >~/bob.key
+export XDG_CONFIG_HOME="/home/bob's config"
+atoll fleet login <~/bob.key
+atoll fleet clone "/home/bob's fleet"
+cd "/home/bob's fleet"
+git commit -q --allow-empty -m 'A second user'
+git push
+if grep atollu_ .git/config ~/atoll-demo/fleet/.git/config; then exit 1; fi`
 	if out, err := node.Exec(ctx, "sh", "-c", next); err != nil || !strings.Contains(out, "ENC[") {
 		t.Errorf("the page's user cannot take the next steps: %v\n%s", err, out)
 	}
@@ -118,6 +126,7 @@ func prepareReadersMachine(t *testing.T, node *lab.Node) {
 		t.Fatal(err)
 	}
 	blankBox(t, node, os.DevNull) // no CA is trusted in advance
+	linkShell(t, node)
 
 	git, err := exec.LookPath("git")
 	if err != nil {

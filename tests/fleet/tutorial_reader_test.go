@@ -59,7 +59,6 @@ func newManualReader(t *testing.T, machine *lab.Node) *manualReader {
 	t.Helper()
 	noError(t, machine.PowerOn(t.Context()))
 	prepareReadersMachine(t, machine)
-	linkShell(t, machine)
 	for _, name := range []string{"skopeo", "age-keygen"} {
 		program, err := exec.LookPath(name)
 		if err != nil {
@@ -74,7 +73,7 @@ func newManualReader(t *testing.T, machine *lab.Node) *manualReader {
 	return r
 }
 
-// linkShell gives a lab node the /bin/sh that the uninstall scripts need.
+// linkShell gives a lab node the /bin/sh that the uninstall scripts and Git's credential helpers need.
 func linkShell(t *testing.T, n *lab.Node) {
 	t.Helper()
 	_, err := onNode(t, n, "sh", "-c", "mkdir -p /bin && ln -sf /lab/bin/sh /bin/sh")
@@ -176,7 +175,7 @@ func (r *manualReader) install(command string, nodes ...*lab.Node) {
 	r.t.Helper()
 	ctx, cancel := lab.Within(8*time.Minute, "the install command")
 	defer cancel()
-	ca, err := r.machine.ReadFile("/home/atoll-demo/hub-ca.crt")
+	ca, err := r.machine.ReadFile("/home/.config/atoll/hub-ca.crt")
 	noError(r.t, err)
 	for _, n := range nodes {
 		noError(r.t, n.Blank(ctx))

@@ -34,7 +34,7 @@ func TestRelease(t *testing.T) {
 		page := func(heading string) string { return shellBlocks(t, "install/packages.md", heading)[0] }
 		script := quickStart(t)
 		script = replaceLine(t, script, "scripts/install.sh hub", page("## Install the .deb or .rpm")+page("### Run a hub from the package"))
-		script = replaceLine(t, script, `"$HUB/install.sh"`, page("### Run a node from the package"))
+		script = replaceLine(t, script, `"$HUB/install.sh"`, "cd ~/.config/atoll # has hub-ca.crt\n"+page("### Run a node from the package"))
 		deb := must(filepath.Glob(dir + "/*_amd64.deb"))[0]
 		inDebian(t, root, dir, script+afterDeb, map[string]string{"/src/" + filepath.Base(deb): deb})
 	})

@@ -23,7 +23,7 @@ const phrases = {
   "site.rekey.done": "finished the rekey of", "site.node-key": "registered a server's key for", "site.unlock": "unlocked a disk of",
   "object.create": "created", "object.update": "changed", "object.delete": "deleted", reach: "changed an object at", "reach.open": "opened a stream to",
   "enrol-token.create": "created an enrolment token", "enrol-token.delete": "deleted an enrolment token",
-  "user-token.create": "created a user token", "user-token.delete": "deleted a user token",
+  "user-token.create": "created a user token", "user-token.delete": "deleted a user token", "role.grant": "granted a role", "role.revoke": "revoked a role",
   "sso.login": "signed in", "sso.terminal": "logged in a terminal", "sso.refused": "was refused a sign-in", "sso.changed": "changed groups",
   "node.retire": "retired a node of",
   "run.create": "started a run", "run.refused": "was refused a run", "run.cancel": "cancelled a run", "run.resume": "resumed a run",

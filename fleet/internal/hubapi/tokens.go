@@ -56,6 +56,9 @@ type NewUserToken struct {
 type MadeUserToken struct {
 	sites.UserToken
 	Token string `json:"token"`
+	// URL and CAPin let a client find and verify the hub. Hubs before 0.6 omit them.
+	URL   string `json:"url,omitempty"`
+	CAPin string `json:"caPin,omitempty"`
 }
 
 // Identity is the response of GET /v1/whoami.
@@ -65,6 +68,8 @@ type Identity struct {
 	// Roles and Teams say what the user may do. Hubs before 0.4 omit them.
 	Roles []string   `json:"roles,omitempty"`
 	Teams []TeamRole `json:"teams,omitempty"`
+	// HubRoles are the ClusterRoles that are bound to the user or to one of the groups. Hubs before 0.6 omit them.
+	HubRoles []string `json:"hubRoles,omitempty"`
 }
 
 // TeamRole is a user's role in a team.

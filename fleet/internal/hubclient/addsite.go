@@ -17,7 +17,7 @@ import (
 // AddSite creates a site and its enrolment token, or neither.
 func (c *Client) AddSite(ctx context.Context, site *api.Site, token hubapi.NewToken) (hubapi.MadeToken, error) {
 	if c.denies(ctx, "create", "enroltokens") {
-		try := "let an administrator bind a role: kubectl create clusterrolebinding NAME --clusterrole atoll-fleet-editor --user USER"
+		try := "let an administrator grant a role: atoll fleet user grant USER --role atoll-fleet-editor"
 		if _, region, relayed := strings.Cut(c.host, regionapi.Path+"/"); relayed {
 			try = "region " + region + " gives you at most its --parent-role, which `atoll fleet hub list` shows; if that suffices, " + try
 		}

@@ -78,15 +78,11 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 	if err != nil {
 		return fmt.Errorf("read the hub's answer: %w", err)
 	}
+	if response.StatusCode == http.StatusUnauthorized {
+		return UnauthorizedError{refusalOf(response, data)}
+	}
 	if response.StatusCode >= 300 {
-		var problem wire.Problem
-		if json.Unmarshal(data, &problem) != nil || problem.Detail == "" {
-			return fmt.Errorf("the hub answers %s", response.Status)
-		}
-		if problem.Remedy != "" {
-			return remedy.Wrap(errors.New(problem.Detail), "%s", problem.Remedy)
-		}
-		return errors.New(problem.Detail)
+		return refusalOf(response, data)
 	}
 	if out == nil {
 		return nil
@@ -95,6 +91,22 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 		return fmt.Errorf("read the hub's answer: %w", err)
 	}
 	return nil
+}
+
+// UnauthorizedError means that the hub does not accept the credentials.
+type UnauthorizedError struct{ error }
+
+func (e UnauthorizedError) Unwrap() error { return e.error }
+
+func refusalOf(response *http.Response, body []byte) error {
+	var problem wire.Problem
+	if json.Unmarshal(body, &problem) != nil || problem.Detail == "" {
+		return fmt.Errorf("the hub answers %s", response.Status)
+	}
+	if problem.Remedy != "" {
+		return remedy.Wrap(errors.New(problem.Detail), "%s", problem.Remedy)
+	}
+	return errors.New(problem.Detail)
 }
 
 func (c *Client) unreachable(err error) error {

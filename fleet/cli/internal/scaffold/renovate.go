@@ -21,7 +21,7 @@ func WriteRenovate(dir, team string) ([]string, error) {
 	if team != "" {
 		config = bytes.ReplaceAll(config, []byte(lock), []byte(lock+" --team "+team))
 	}
-	if err := checkRepository(dir, team); err != nil {
+	if err := CheckRepository(dir, team); err != nil {
 		return nil, err
 	}
 	// Renovate reads only the first of these, so a new file would turn the user's own configuration off.

@@ -66,8 +66,8 @@ func firstExisting(dir string, names ...string) string {
 	return ""
 }
 
-// checkRepository catches a mistyped directory. No file marks a team's repository.
-func checkRepository(dir, team string) error {
+// CheckRepository catches a mistyped directory. No file marks a team's repository.
+func CheckRepository(dir, team string) error {
 	switch {
 	case team == "" && firstExisting(dir, repo.FleetFile) == "":
 		return remedy.Wrap(fmt.Errorf("%s has no %s", dir, repo.FleetFile),
@@ -80,7 +80,7 @@ func checkRepository(dir, team string) error {
 
 // WriteSchemas adds or replaces the schemas in the repository of a team, or of the platform for "".
 func WriteSchemas(dir, team string) ([]string, error) {
-	if err := checkRepository(dir, team); err != nil {
+	if err := CheckRepository(dir, team); err != nil {
 		return nil, err
 	}
 	files, err := schemaFiles(team)

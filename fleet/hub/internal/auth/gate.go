@@ -86,8 +86,7 @@ func (g *Gate) May(ctx context.Context, who user.Info, verb, resource, name stri
 			return remedy.Wrap(refusal, "ask an administrator: your grants cover only some sites, and binding a role such as %s "+
 				"would show you every site, in the repository and the registry", role)
 		}
-		return remedy.Wrap(refusal,
-			"let an administrator bind a role, such as %s: kubectl create clusterrolebinding NAME --clusterrole %s --user %s", role, role, who.GetName())
+		return remedy.Wrap(refusal, "let an administrator grant a role: atoll fleet user grant %s --role %s", who.GetName(), role)
 	}
 	return nil
 }

@@ -14,23 +14,25 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/ssoapi"
 	"github.com/atollhq/atoll/fleet/sites"
-	"github.com/atollhq/atoll/pkg/kube/controlplane"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 type tokenServer struct {
 	*Tokens
 	audit   Recorder
 	deleted func()
+	hub     Address
+}
+
+// Address tells a new user where the hub is, and how to verify the hub.
+type Address struct {
+	URL   string
+	CAPin func() string
 }
 
 // Routes returns the routes of user tokens. deleted is called after a token is deleted.
-func (u *Tokens) Routes(gate *Gate, audit Recorder, deleted func()) []route.Route {
-	s := tokenServer{u, audit, deleted}
+func (u *Tokens) Routes(hub Address, audit Recorder, deleted func()) []route.Route {
+	s := tokenServer{u, audit, deleted, hub}
 	return []route.Route{{
-		Pattern: "GET /v1/whoami", Name: "getIdentity", Summary: "Show the caller's name, groups and roles",
-		Caller: route.Delegated("any user"), Scope: route.Siteless, Handler: route.JSON(gate.serveIdentity),
-	}, {
 		Pattern: "GET /v1/user-tokens", Name: "listUserTokens", Summary: "List user tokens and logins",
 		Caller: route.RBAC("list", "usertokens"), Scope: route.NeedsRole, Handler: route.List(s.serveList),
 	}, {
@@ -67,7 +69,7 @@ func (u tokenServer) serveCreate(r *http.Request, who user.Info) (*hubapi.MadeUs
 		return nil, route.Fail(http.StatusBadRequest, err)
 	}
 	u.audit("user-token.create", who.GetName(), "token", created.ID, "for", created.User)
-	return &hubapi.MadeUserToken{UserToken: created, Token: text}, nil
+	return &hubapi.MadeUserToken{UserToken: created, Token: text, URL: u.hub.URL, CAPin: u.hub.CAPin()}, nil
 }
 
 func (u tokenServer) serveList(r *http.Request, _ user.Info) ([]sites.UserToken, error) {
@@ -97,19 +99,6 @@ func (u tokenServer) serveDelete(r *http.Request, who user.Info) error {
 		u.audit("user-token.delete", who.GetName(), "token", id)
 		return nil
 	}
-}
-
-func (g *Gate) serveIdentity(r *http.Request, _ user.Info) (*hubapi.Identity, error) {
-	who, err := g.User(r)
-	if err != nil {
-		return nil, route.Fail(http.StatusUnauthorized, remedy.Wrap(controlplane.ErrNobody, "log in: atoll fleet login"))
-	}
-	scope := g.Scope(who)
-	identity := hubapi.Identity{User: who.GetName(), Groups: who.GetGroups(), Roles: scope.SiteRoles()}
-	for _, team := range scope.Teams() {
-		identity.Teams = append(identity.Teams, hubapi.TeamRole{Team: team, Role: scope.TeamRole(team).String()})
-	}
-	return &identity, nil
 }
 
 // serveLogout ends a token of single sign-on. It succeeds for a token that has already ended, so it can be repeated.

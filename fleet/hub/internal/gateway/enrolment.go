@@ -72,6 +72,9 @@ func (g *Gateway) createToken(r *http.Request, who user.Info) (*hubapi.MadeToken
 	return &hubapi.MadeToken{Token: t, Text: text, URL: g.cfg.HubURL}, nil
 }
 
+// TokenPin returns the pin of the hub's CAs that a new token carries.
+func (g *Gateway) TokenPin() string { return g.enrol.TokenPin() }
+
 func (g *Gateway) listTokens(r *http.Request, who user.Info) ([]enrol.Token, error) {
 	tokens, err := enrolStore{g.cfg.Sites}.Tokens(r.Context())
 	if scope := g.cfg.Gate.Scope(who); scope.Bounded() && !scope.Everywhere(access.View) {

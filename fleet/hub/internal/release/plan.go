@@ -98,7 +98,7 @@ func (p *planner) authorize(ctx context.Context, who user.Info, from string) (ma
 	case p.gate.Scope(who).Bounded():
 		return false, remedy.Instead(err, "a plan describes all sites: ask an administrator for a user with the role atoll-fleet-planner and no grant")
 	}
-	return false, remedy.Instead(err, "let an administrator bind a role: kubectl create clusterrolebinding NAME --clusterrole atoll-fleet-planner --user %s", who.GetName())
+	return false, remedy.Instead(err, "let an administrator grant a role: atoll fleet user grant %s --role atoll-fleet-planner", who.GetName())
 }
 
 func readPlanRequest(w http.ResponseWriter, r *http.Request) (request hubapi.NewPlan, files fs.FS, err error) {
