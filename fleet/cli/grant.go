@@ -20,7 +20,7 @@ import (
 // grantFlags choose a role and the sites at which it applies.
 func grantFlags(more ...cli.Flag) []cli.Flag {
 	return append(more,
-		&cli.StringFlag{Name: "role", Usage: "role to grant: one for the whole hub, such as atoll-fleet-admin, or viewer, operator or admin for sites"},
+		roleFlag("role to grant"),
 		cmdline.Selector("the sites of the grant (all if omitted)"),
 		sessionsFlag(),
 		&cli.StringFlag{Name: "team", Usage: "grant viewer or operator for this team's repository, apps and namespaces, instead of for sites"},
@@ -69,7 +69,7 @@ func grantOf(c *cli.Context, kind, name string) (*api.Grant, error) {
 		return nil, nil
 	}
 	if _, ok := access.ParseRole(role); !ok {
-		return nil, unknownRole(role)
+		return nil, argument.Wrong(remedy.Wrap(fmt.Errorf("there is no role %q", role), "use --role viewer, operator or admin"))
 	}
 	g := &api.Grant{
 		TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Grant"},

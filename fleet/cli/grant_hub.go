@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
@@ -18,19 +19,35 @@ import (
 )
 
 const rolesHelp = "Roles for the whole hub:\n\n" +
-	"   atoll-fleet-admin     everything, including users and alert receivers\n" +
-	"   atoll-fleet-editor    push, enrol sites, control rollouts\n" +
-	"   atoll-fleet-viewer    read, clone, pull images\n" +
-	"   atoll-fleet-reviewer  ask for plans with diffs\n" +
-	"   atoll-fleet-planner   ask for plans\n" +
-	"   system:monitoring     scrape the hub's own metrics\n\n" +
+	"- atoll-fleet-admin: everything, including users and alert receivers\n" +
+	"- atoll-fleet-editor: push, enrol sites, control rollouts\n" +
+	"- atoll-fleet-viewer: read, clone, pull images\n" +
+	"- atoll-fleet-reviewer: ask for plans with diffs\n" +
+	"- atoll-fleet-planner: ask for plans\n" +
+	"- system:monitoring: scrape the hub's own metrics\n\n" +
 	"Roles for the sites of --sites, or for all: viewer, operator and admin. With --team: viewer and operator.\n\n"
 
 func isHubRole(role string) bool { return slices.Contains(hubapi.HubRoles, role) }
 
-func unknownRole(role string) error {
-	return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no role %q", role),
-		"use --role viewer, operator or admin for sites, or one of these for the whole hub: %s", strings.Join(hubapi.HubRoles, ", ")))
+func roleFlag(purpose string) cli.Flag {
+	return &cli.GenericFlag{Name: "role", Usage: purpose + ": " + roleChoices(), Value: new(roleValue)}
+}
+
+func roleChoices() string { return strings.Join(hubapi.HubRoles, ", ") + ", viewer, operator or admin" }
+
+// roleValue refuses an unknown role while the command line is parsed. What an empty role means depends on the other flags.
+type roleValue string
+
+func (v *roleValue) String() string { return string(*v) }
+
+// Set implements flag.Value.
+func (v *roleValue) Set(role string) error {
+	_, forSites := access.ParseRole(role)
+	if !forSites && !isHubRole(role) && role != "" {
+		return fmt.Errorf("there is no such role; choose %s", roleChoices())
+	}
+	*v = roleValue(role)
+	return nil
 }
 
 // hubBindingOf builds the binding of a hub role from the flags.

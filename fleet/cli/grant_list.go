@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,9 +11,9 @@ import (
 	"github.com/urfave/cli/v2"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
 
@@ -78,7 +79,7 @@ func userRevoke(s Streams) *cli.Command {
 		Flags: hubFlags(
 			&cli.StringFlag{Name: "of-group", Usage: "revoke the grants of this group instead of a user"},
 			&cli.StringFlag{Name: "team", Usage: "revoke only the grants for this team"},
-			&cli.StringFlag{Name: "role", Usage: "revoke only this role"},
+			roleFlag("revoke only this role"),
 		),
 		Action: func(c *cli.Context) error {
 			subject, err := subjectOf(c, s)
@@ -89,8 +90,8 @@ func userRevoke(s Streams) *cli.Command {
 			if isHubRole(role) {
 				return revokeHubRole(c, s, subject)
 			}
-			if _, ok := access.ParseRole(role); !ok && c.IsSet("role") {
-				return unknownRole(role)
+			if role == "" && c.IsSet("role") { // an unset variable in a script must not revoke every grant
+				return argument.Wrong(remedy.Wrap(errors.New("--role is empty"), "name a role, or leave the flag out"))
 			}
 			h, err := connectHub(c)
 			if err != nil {

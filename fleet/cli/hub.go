@@ -84,7 +84,7 @@ func hubFile(c *cli.Context) (string, error) {
 		}
 	}
 	if path == "" {
-		return "", argument.Wrong(remedy.Wrap(errors.New("no hub is known"), "log in with the line that `atoll fleet user create` printed, or with `atoll fleet login URL`; or name a kubeconfig with --kubeconfig"))
+		return "", argument.Wrong(remedy.Wrap(errors.New("no hub is known"), "log in with the command that `atoll fleet user create` printed, or with `atoll fleet login URL`; or name a kubeconfig with --kubeconfig"))
 	}
 	return filepath.Abs(path)
 }

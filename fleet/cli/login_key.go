@@ -23,7 +23,7 @@ import (
 
 const maxLoginKeyBytes = 4 << 10
 
-// printUserToken writes the token or its login key as the result. Only a terminal also gets the line to paste: a script
+// printUserToken writes the token or its login key as the result. Only a terminal also gets the command to paste: a script
 // that captures the token often logs standard error.
 func printUserToken(s Streams, made hubapi.MadeUserToken, asKey bool) error {
 	key := loginkey.Key{Hub: made.URL, Token: made.Token, Pin: made.CAPin}
@@ -40,7 +40,7 @@ func printUserToken(s Streams, made hubapi.MadeUserToken, asKey bool) error {
 		return err
 	}
 	if key.Pin != "" && term.IsTerminal(s.Out) && term.IsTerminal(s.Err) {
-		fmt.Fprintf(s.Err, "\nTo log in to %s, %s runs this line, which is as secret as the token:\n\n   echo %s | atoll fleet login\n\n", made.URL, made.User, key.Text())
+		fmt.Fprintf(s.Err, "\nTo log in to %s, %s runs this command, which is as secret as the token:\n\n   echo %s | atoll fleet login\n\n", made.URL, made.User, key.Text())
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func loginFromKey(c *cli.Context, s Streams) (login, error) {
 	key, err := loginkey.Parse(text)
 	if errors.Is(err, loginkey.ErrMissing) {
 		return login{}, argument.Wrong(remedy.Wrap(err,
-			"paste the line that `atoll fleet user create` prints, or name one hub: atoll fleet login --token-file FILE https://hub.example"))
+			"paste the command that `atoll fleet user create` prints, or name one hub: atoll fleet login --token-file FILE https://hub.example"))
 	}
 	if err != nil {
 		return login{}, err

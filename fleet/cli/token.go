@@ -136,7 +136,7 @@ func fleetUser(s Streams) *cli.Command {
 				Usage:     "create a user token, and grant the user a role",
 				ArgsUsage: "NAME",
 				Description: "The token works for atoll fleet login, for kubectl, and as the password of git.\n" +
-					"At a terminal, the command also prints the line with which the user logs in.\n\n" + rolesHelp +
+					"At a terminal, the command also prints the user's login command.\n\n" + rolesHelp +
 					"Examples:\n\n   atoll fleet user create --role atoll-fleet-admin --login-key ann | atoll fleet login\n" +
 					"   atoll fleet user create alice --role operator --sites region=south\n   atoll fleet user create --role atoll-fleet-editor --expires 720h --note CI ci-pusher",
 				Flags: hubFlags(grantFlags(
