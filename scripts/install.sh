@@ -66,7 +66,15 @@ write_file() {
         return 0
     fi
     mark_pending
+    sync "$wf_tmp" 2>/dev/null || sync
     mv -f "$wf_tmp" "$1"
+}
+
+# flush makes the installation survive a power cut. A plain sync would also wait for volumes whose writes are blocked.
+flush() {
+    for fl_dir in "$root/etc" "$etc" "$root$bin_dir" "$root$systemd_dir"; do
+        [ ! -d "$fl_dir" ] || sync -f "$fl_dir" 2>/dev/null || sync
+    done
 }
 
 # mark_pending notes that the running service is older than what is installed; a cut of power does not lose the note.
@@ -729,6 +737,7 @@ start_service() {
             mkdir -p "$root/etc/runlevels/default"
             ln -sf "/etc/init.d/$service" "$root/etc/runlevels/default/$service"
         fi
+        flush
         return 0
     fi
     if [ "$init" = systemd ]; then
@@ -737,6 +746,7 @@ start_service() {
     elif [ "$init" = openrc ]; then
         rc-update add "$service" default >/dev/null || fatal "rc-update add $service did not work" "run it by hand to see why"
     fi
+    flush
     if yes "${INSTALL_ATOLL_SKIP_START:-}"; then
         say "the service $service is enabled, not started"
         return 0
@@ -1169,7 +1179,7 @@ main() {
     install_links
     install_service
     save_settings
-    if [ -z "$root" ] && encrypts; then sync -f "$etc" 2>/dev/null || sync; fi   # the node cannot start without its settings
+    flush
     start_service
 }
 

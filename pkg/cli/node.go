@@ -95,6 +95,7 @@ func loadNode(start *diskStart, role config.Role, s Streams) (*node.Node, error)
 	}
 	log.Info("starting", "role", role, "version", version.Version, "node", loaded.Config.NodeName, "files", loaded.Files)
 	n := node.New(loaded.Config, version.BuiltAt(), log)
+	n.SyncSettings(loaded.Files)
 	if err := start.attach(n, loaded.Config, log); err != nil {
 		return nil, err
 	}

@@ -89,6 +89,7 @@ type worker struct {
 	files    map[string]*file
 	gone     map[string]time.Time // since when files on record are missing
 	attempts map[string]attempt
+	synced   found  // the look whose files are durable
 	record   Record // nil until loaded
 	resync   time.Time
 	apiFails int
@@ -139,6 +140,7 @@ func (w *worker) pass(ctx context.Context, now time.Time) time.Duration {
 	if err == nil {
 		w.watch(look.folders)
 		w.see(look, now)
+		w.sync(look)
 	}
 	if w.record == nil {
 		if w.record, err = w.store.load(ctx); err != nil {

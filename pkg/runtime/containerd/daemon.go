@@ -22,7 +22,6 @@ import (
 	_ "github.com/containerd/containerd/v2/plugins/cri"
 	_ "github.com/containerd/containerd/v2/plugins/cri/images"
 	_ "github.com/containerd/containerd/v2/plugins/cri/runtime"
-	_ "github.com/containerd/containerd/v2/plugins/diff/walking/plugin"
 	_ "github.com/containerd/containerd/v2/plugins/events"
 	_ "github.com/containerd/containerd/v2/plugins/gc"
 	_ "github.com/containerd/containerd/v2/plugins/imageverifier"
@@ -72,6 +71,7 @@ func Main(ctx context.Context, args []string) error {
 	defer background.Wait()
 	defer cancel()
 	killChildrenOnExecTimeout()
+	registerDiffer()
 	return command.App().Run(ctx, args)
 }
 

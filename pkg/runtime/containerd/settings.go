@@ -53,9 +53,7 @@ disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.image-verifier.v1
 [plugins."io.containerd.cri.v1.images"]
   snapshotter = {{printf "%q" .Snapshotter}}
   disable_snapshot_annotations = true
-  # An image counts as there when its files are on the disk. Otherwise a power cut within half a minute leaves it with empty files, which no start of a
-  # pod mends. The newer way to pull, by the transfer service, cannot do it yet.
-  image_pull_with_sync_fs = true
+  # The newer way to pull, by the transfer service, does not support the credentials in registry.configs.
   use_local_image_pull = true
   [plugins."io.containerd.cri.v1.images".pinned_images]
     sandbox = {{printf "%q" .PauseImage}}

@@ -24,7 +24,6 @@ import (
 	"time"
 
 	containerd "github.com/containerd/containerd/v2/client"
-	"github.com/containerd/containerd/v2/core/diff"
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
 	"github.com/containerd/containerd/v2/pkg/namespaces"
 	"github.com/containerd/errdefs"
@@ -353,6 +352,10 @@ func readWhole(file string) error {
 }
 
 func (l *Loader) importFile(ctx context.Context, client *containerd.Client, file string) ([]string, error) {
+	// The archive keeps its images pinned, and is the source for their repair.
+	if err := atomicfile.Sync(file); err != nil {
+		return nil, err
+	}
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, err
@@ -377,8 +380,7 @@ func (l *Loader) importFile(ctx context.Context, client *containerd.Client, file
 	}
 	var names []string
 	for _, img := range imported {
-		// On the disk before the image is known: else a power cut soon after leaves it with empty files for good.
-		if err := containerd.NewImage(client, img).Unpack(ctx, l.cfg.Snapshotter, containerd.WithUnpackApplyOpts(diff.WithSyncFs(true))); err != nil {
+		if err := containerd.NewImage(client, img).Unpack(ctx, l.cfg.Snapshotter); err != nil {
 			return nil, fmt.Errorf("unpack %s: %w", img.Name, err)
 		}
 		if img.Labels == nil {

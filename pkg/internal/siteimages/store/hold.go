@@ -12,7 +12,6 @@ import (
 
 	containerd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
-	"github.com/containerd/containerd/v2/core/diff"
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/errdefs"
@@ -207,8 +206,7 @@ func (s *Store) Unpack(ctx context.Context, h Hold) error {
 	}
 	stopSyncing := s.keepSyncing(ctx)
 	defer stopSyncing()
-	err := containerd.NewImage(s.client, h.record).Unpack(leases.WithLease(ctx, id), s.cfg.Snapshotter,
-		containerd.WithUnpackApplyOpts(diff.WithSyncFs(true)))
+	err := containerd.NewImage(s.client, h.record).Unpack(leases.WithLease(ctx, id), s.cfg.Snapshotter)
 	if err != nil {
 		s.dropLease(ctx, id, leases.SynchronousDelete)
 		return fmt.Errorf("unpack: %w", err)
