@@ -252,6 +252,13 @@ func startDaemon(t *testing.T, binary, config string) (stop func()) {
 		_ = cmd.Wait()
 	}
 	t.Cleanup(stop)
+	until(t, "containerd listening", func() string {
+		conn, err := (&net.Dialer{}).DialContext(t.Context(), "unix", filepath.Join(filepath.Dir(config), "c.sock"))
+		if err == nil {
+			err = conn.Close()
+		}
+		return fmt.Sprint(err)
+	}, func(s string) bool { return s == "<nil>" })
 	return stop
 }
 
