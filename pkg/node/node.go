@@ -62,6 +62,7 @@ import (
 	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/runtime/bundle"
 	"github.com/atollhq/atoll/pkg/runtime/cgroup"
+	"github.com/atollhq/atoll/pkg/runtime/images"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/timesync"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
@@ -91,6 +92,7 @@ type Node struct {
 	settings *store.Store
 	profile  *profile.Follower
 	pulls    *imagepull.Manager
+	archives *images.Loader
 	stager   *stager.Stager
 	staging  staging.Stager // stager with the binaries of ClusterVersions; nil with an external datastore
 	upstream *timesync.Upstream

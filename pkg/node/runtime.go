@@ -22,9 +22,9 @@ func (n *Node) addRuntime(g *run.Group) (unpacked, loader *run.Handle) {
 	unpacked = g.Add(n.programs())
 	daemon := g.Add(n.containerd(), run.Needs(unpacked), run.Restartable())
 	g.Add(&diskreserve.Reserve{Dir: filepath.Join(n.paths.Containerd, "reserve"), Socket: ContainerdSocket, Log: n.log}, run.Needs(daemon), run.Restartable())
-	images := n.imageLoader()
-	n.trouble(images.Problems)
-	return unpacked, g.Add(images, run.Needs(daemon), run.Restartable())
+	n.archives = n.imageLoader()
+	n.trouble(n.archives.Problems)
+	return unpacked, g.Add(n.archives, run.Needs(daemon), run.Restartable())
 }
 
 // programs unpacks what is carried inside.

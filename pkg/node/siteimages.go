@@ -38,7 +38,9 @@ func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle,
 	n.peers.UseNodes(nodes)
 	log := n.log.With("component", "staged-images")
 	neighbours, asServer := &peer.Client{Peers: n.peers, As: peers.PodNodes}, &peer.Client{Peers: n.peers, As: peers.PodServers}
-	local := holder.New(holder.Config{Store: images, Neighbours: neighbours, File: n.paths.StagedImages, Log: log})
+	local := holder.New(holder.Config{
+		Store: images, Neighbours: neighbours, File: n.paths.StagedImages, Archives: n.archives.ArchivesOf, Log: log,
+	})
 	n.stager = stager.New(stager.Config{
 		Self: n.cfg.NodeName, Nodes: nodes, Store: images, Neighbours: asServer, Log: log,
 		Credentials: kubelet.PullCredentials, KubeletMayPull: n.kubeletArg("image-credential-provider-config") != "",
@@ -56,8 +58,8 @@ func (n *Node) addSiteImages(g *run.Group, configured *run.Handle) (*run.Handle,
 	if err != nil {
 		return nil, err
 	}
-	n.trouble(local.Problems, n.stager.Problems)
-	n.advise(local.Notes)
+	n.trouble(local.Problems, local.Damaged, n.stager.Problems)
+	n.advise(local.Notes, local.DamagedUnused)
 
 	peer.Register(n.peers, local.Library(), local)
 	holding := g.Add(local, run.Needs(configured), run.Restartable())

@@ -34,6 +34,7 @@ func TestSite(t *testing.T) {
 		{"a new leader takes over a partial download", takeOver},
 		{"a paused set downloads nothing, and keeps its partial download", paused},
 		{"a corrupt layer is replaced", corruptLayer},
+		{"an image that no release names is repaired, or reported", damagedPull},
 		{"images that cannot be staged", unusable},
 		{"too little disk space", diskSpace},
 		{"many small images with one base, beside one that fills the disk", manyImages},

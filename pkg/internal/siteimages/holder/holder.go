@@ -59,7 +59,9 @@ type Config struct {
 	Store      *store.Store
 	Neighbours Neighbours
 	File       string // the last assignment
-	Log        *slog.Logger
+	// Archives returns the files from which an image was preloaded. It may be nil.
+	Archives func(name string) []string
+	Log      *slog.Logger
 }
 
 // Holder is a run.Component and a peer.Worker.
@@ -71,9 +73,10 @@ type Holder struct {
 	assignment *peer.Assignment // nil until the node has had one; replaced, never modified
 	unsaved    error            // why File does not hold assignment
 	attempts   map[store.Name]attempt
-	nextPass   chan struct{} // closed when the next pass ends
-	changedAt  time.Time     // when a blob was last dropped, or a tag may have moved
-	batchAt    time.Time     // when the running batch of small images began
+	nextPass   chan struct{}  // closed when the next pass ends
+	changedAt  time.Time      // when a blob was last dropped, or a tag may have moved
+	batchAt    time.Time      // when the running batch of small images began
+	damaged    []store.Stored // lost a corrupt blob that could not be replaced
 }
 
 // attempt is the outcome of the last attempt at an image.

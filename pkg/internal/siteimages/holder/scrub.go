@@ -20,49 +20,73 @@ const (
 	scrubBytesPerSecond = 32 << 20
 )
 
+// scrubDaily verifies the unused images only once, at the start, which every power cut causes.
 func (h *Holder) scrubDaily(ctx context.Context) {
-	for pause := scrubAfter; retry.Sleep(ctx, pause); pause = scrubEvery {
+	if !retry.Sleep(ctx, scrubAfter) {
+		return
+	}
+	for unusedToo := true; ctx.Err() == nil; unusedToo = false {
 		h.cfg.Store.ExpireDownloads()
-		h.Scrub(ctx)
+		h.scrub(ctx, unusedToo)
+		rest := scrubEvery
+		for ; rest > 0 && len(h.Damaged())+len(h.DamagedUnused()) > 0 && retry.Sleep(ctx, checkEvery); rest -= checkEvery {
+			h.warnUnverified(ctx, h.replaceLost(ctx, false, &throttle{done: ctx.Done()}))
+		}
+		retry.Sleep(ctx, rest)
 	}
 }
 
-// Scrub verifies the blobs and the unpacked files of all staged images, so that damage is found while a neighbour still
-// has a good copy.
-func (h *Holder) Scrub(ctx context.Context) {
-	s := h.cfg.Store
-	holds, err := s.Holds(ctx)
-	if err != nil && ctx.Err() == nil {
-		h.cfg.Log.Warn("staged images not verified", "err", err)
+// Scrub verifies the blobs and the unpacked files of all images, and repairs what it can.
+func (h *Holder) Scrub(ctx context.Context) { h.scrub(ctx, true) }
+
+// scrub repairs the needed images before it reads the unused ones, which may take long.
+func (h *Holder) scrub(ctx context.Context, unusedToo bool) {
+	all, err := h.cfg.Store.Inventory(ctx)
+	h.warnUnverified(ctx, err)
+	pace, seen := &throttle{done: ctx.Done()}, map[digest.Digest]bool{}
+	verifyAll := func(needed bool) {
+		for _, img := range all {
+			if img.Needed == needed {
+				h.verify(ctx, img, seen, pace)
+			}
+		}
+		h.warnUnverified(ctx, h.replaceLost(ctx, true, pace))
 	}
-	pace := &throttle{done: ctx.Done()}
-	blobs, snapshots := map[digest.Digest]bool{}, map[digest.Digest]bool{}
-	for _, hold := range holds {
-		if !hold.Pinned {
+	verifyAll(true)
+	if unusedToo {
+		verifyAll(false)
+	}
+}
+
+func (h *Holder) warnUnverified(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
+		h.cfg.Log.Warn("images not verified", "err", err)
+	}
+}
+
+// verify drops the corrupt blobs of an image, and restores its unpacked files from the others. It skips the blobs and
+// snapshots in seen, and adds the image's own.
+func (h *Holder) verify(ctx context.Context, img store.Stored, seen map[digest.Digest]bool, pace io.Writer) {
+	blobs, layers, err := h.blobsOf(ctx, img)
+	h.warnUnverified(ctx, err)
+	for _, d := range blobs {
+		if !seen[d] {
+			seen[d] = true
+			_ = h.Read(ctx, d, 0, pace) // Read acts on what it finds
+		}
+	}
+	for _, l := range layers {
+		snapshot := digest.FromString(l.ChainID.String()) // the first layer's chain ID is also the digest of its plain tar
+		if seen[snapshot] {
 			continue
 		}
-		damaged := false
-		for _, d := range hold.Blobs {
-			if !blobs[d] {
-				blobs[d] = true
-				damaged = errors.Is(h.Read(ctx, d, 0, pace), store.ErrCorrupt) || damaged
-			}
-		}
-		if want, ok := h.assigned(hold.Name); ok && damaged {
-			h.try(ctx, want, false) // the files are compared with the blobs
-		}
-		img, _ := s.Resolve(ctx, hold.Root, hold.Arch, nil) // a missing blob is the business of pass
-		for _, l := range img.Layers {
-			if snapshots[l.ChainID] {
-				continue
-			}
-			snapshots[l.ChainID] = true
-			if files, err := s.RepairSnapshot(ctx, l, pace); err != nil && ctx.Err() == nil {
-				h.cfg.Log.Warn("unpacked layer not verified", "image", hold.Name, "layer", l.Digest, "err", err)
-			} else if len(files) > 0 {
-				h.cfg.Log.Warn("corrupt files of an image restored", "image", hold.Name, "count", len(files), "first", files[0],
-					"try", "restart the image's pods on this node, and check the disk")
-			}
+		seen[snapshot] = true
+		files, err := h.cfg.Store.RepairSnapshot(ctx, l, pace)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrMissing) {
+			h.cfg.Log.Warn("unpacked layer not verified", "image", img.String(), "layer", l.Digest, "err", err)
+		} else if len(files) > 0 {
+			h.cfg.Log.Warn("corrupt files of an image restored", "image", img.String(), "count", len(files), "first", files[0],
+				"try", "restart the image's pods on this node, and check the disk")
 		}
 	}
 }

@@ -128,10 +128,11 @@ func (s *Store) drop(ctx context.Context, d digest.Digest) error {
 		return err
 	}
 	defer done(leases.SynchronousDelete)
+	unmarked := s.markLost(ctx, d)
 	if err := s.client.ContentStore().Delete(ctx, d); err != nil && !errdefs.IsNotFound(err) {
 		return fmt.Errorf("remove blob %s: %w", d, err)
 	}
-	return nil
+	return unmarked
 }
 
 // WriteLayer stores b, an encoding of l, under the Draft of ctx. It resumes an earlier attempt, so open is asked for
