@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -285,18 +286,32 @@ func kubeletPull(t *testing.T, s *imageSite) {
 	s.remove(t, "shop", "pulled")
 }
 
-// configSurvives keeps the files below /var, since the rest of a lab's node loses nothing at a power cut.
+// configSurvives keeps the files on a file system of their own, as on a node from the installation media: the start of
+// a node syncs the data directory's anyway. The lab's /etc loses nothing at a power cut.
 func configSurvives(t *testing.T, s *imageSite) {
 	must(t, s.n1.Stop(within(t, time.Minute, "stopping")))
-	must(t, s.n1.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--config", "/var/etc/config.yaml") }))
+	image, err := s.n1.HostPath("/var/etc.img")
+	must(t, err)
+	must(t, exec.CommandContext(t.Context(), "mkfs.ext4", "-qF", image, "16M").Run())
+	mount := func() {
+		onNode(t, s.n1, "sh", "-c", "mkdir -p /mnt/etc && mount -t ext4 -o loop /var/etc.img /mnt/etc")
+	}
+	mount()
+	config, err := s.n1.Configured()
+	must(t, err)
+	must(t, s.n1.Configure(func(c *lab.Config) { c.Args = append(c.Args, "--config", "/mnt/etc/config.yaml") }))
 	check := writeUnsynced(t, s.n1, map[string]string{
-		"/var/etc/config.yaml":                                   "private-registry: /var/etc/registries.yaml\n",
-		"/var/etc/config.yaml.d/label.yaml":                      "node-label: [aisle=7]\n",
-		"/var/etc/registries.yaml":                               "mirrors: {other.atoll.test: {endpoint: [http://" + s.registryHost + "]}}\n",
-		"/var/lib/atoll/agent/etc/containerd/config.d/mine.toml": "version = 3\n",
+		"/mnt/etc/config.yaml":              "private-registry: /mnt/etc/registries.yaml\n",
+		"/mnt/etc/config.yaml.d/label.yaml": "node-label: [aisle=7]\n",
+		"/mnt/etc/registries.yaml":          "mirrors: {other.atoll.test: {endpoint: [http://" + s.registryHost + "]}}\n",
 	})
 	powerUp(t, s.n1)
-	cutPower(t, s.n1, check)
+	must(t, s.n1.Configure(func(c *lab.Config) { c.Args = config.Args }))
+	cutPower(t, s.n1, func() error {
+		mount()
+		defer onNode(t, s.n1, "umount", "/mnt/etc")
+		return check()
+	})
 }
 
 func installationSurvives(t *testing.T, s *imageSite) {

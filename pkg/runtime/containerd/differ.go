@@ -17,8 +17,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// syncingDiffer takes the place of containerd's walking differ, and syncs every layer that it unpacks. Otherwise a power
-// cut leaves a committed snapshot with empty files. containerd's own settings for this do not reach the transfer
+// syncingDiffer takes the place of containerd's walking differ, and syncs every layer that it unpacks. Otherwise a
+// power cut leaves a committed snapshot with empty files. containerd's own settings for this do not reach the transfer
 // service, which `ctr images import` and `ctr images pull` use.
 type syncingDiffer struct {
 	diff.Comparer
