@@ -70,6 +70,7 @@ func lineupChecks(c *Commit) []lineupCheck {
 		{run: newPodSecurity(c).check},
 		{run: c.warnOfIngresses},
 		{run: c.warnOfLocalData},
+		{run: c.warnOfAsynchronousPostgres},
 	}
 }
 
