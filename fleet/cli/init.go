@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/urfave/cli/v2"
@@ -21,17 +22,16 @@ func fleetInit(s Streams) *cli.Command {
 		Usage:     "create a minimal fleet repository, with JSON Schemas for editors",
 		ArgsUsage: "[DIR]",
 		Description: "Writes fleet.yaml, a sample app, a file for sites and the schemas into DIR, by default the current\n" +
-			"directory. It overwrites nothing and contacts no hub. If you are logged in and DIR is in no Git working copy, DIR\n" +
-			"becomes one, with the remote hub, ready for git push. For a hub that already has commits, use `atoll fleet clone`.\n\n" +
-			"Examples:\n\n   atoll fleet init my-fleet\n   atoll fleet init --connect .\n   atoll fleet init --schemas .\n   atoll fleet init --renovate .\n" +
+			"directory. It overwrites nothing and contacts no hub. With --connect, DIR also becomes a Git working copy with the\n" +
+			"remote hub, ready for git push. For a hub that already has commits, use `atoll fleet clone`.\n\n" +
+			"Examples:\n\n   atoll fleet init --connect my-fleet\n   atoll fleet init --schemas .\n   atoll fleet init --renovate .\n" +
 			"   atoll fleet init --team loyalty loyalty-apps",
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "schemas", Usage: "only add or refresh the schemas in " + scaffold.SchemaDir + "/ of an existing repository"},
 			&cli.BoolFlag{Name: "renovate", Usage: "only add " + scaffold.RenovateFile + " to an existing repository, for updates of images and charts"},
 			&cli.StringFlag{Name: "team", Usage: "the directory is the repository of this `TEAM`, which holds only apps"},
 			&cli.StringFlag{Name: "namespace", Usage: "with --team: the sample app's `NAMESPACE`, by default the team's name"},
-			&cli.BoolFlag{Name: "connect", Usage: "only set up Git in an existing repository, to push to the hub of your login"},
-			&cli.BoolFlag{Name: "no-git", Usage: "only write the files"},
+			&cli.BoolFlag{Name: "connect", Usage: "set up Git to push to the hub of your login; in a directory with files, do only that"},
 			hubKubeconfigFlag(),
 		},
 		Action: func(c *cli.Context) error {
@@ -39,11 +39,21 @@ func fleetInit(s Streams) *cli.Command {
 				return argument.Wrong(err)
 			}
 			dir := cmp.Or(c.Args().First(), ".")
+			var remote gitsetup.Remote
+			var err error
 			if c.Bool("connect") {
-				if err := scaffold.CheckRepository(dir, c.String("team")); err != nil {
+				remote, err = hubRemote(c)
+			}
+			if err != nil {
+				return err
+			}
+			entries, _ := os.ReadDir(dir) // writing the files reports a directory that cannot be used
+			if c.Bool("connect") && len(entries) > 0 {
+				err = scaffold.CheckRepository(dir, c.String("team"))
+				if err != nil {
 					return err
 				}
-				return connectDirectory(c, s, dir)
+				return connectDirectory(c, s, remote, dir)
 			}
 			names, next, err := initDirectory(c, dir)
 			if err != nil {
@@ -52,43 +62,27 @@ func fleetInit(s Streams) *cli.Command {
 			for _, name := range names {
 				fmt.Fprintln(s.Out, filepath.Join(dir, name))
 			}
-			if !c.Bool("schemas") && !c.Bool("renovate") && !c.Bool("no-git") {
-				connectNewDirectory(c, s, dir)
+			if c.Bool("connect") {
+				err = connectDirectory(c, s, remote, dir)
+			} else if !c.Bool("schemas") && !c.Bool("renovate") && !gitsetup.InWorkingCopy(dir) {
+				next += " To set up Git for that, run this command again with --connect."
 			}
-			if next != "" {
+			if next != "" && err == nil {
 				fmt.Fprintln(s.Err, "Next:", next)
 			}
-			return nil
+			return err
 		},
 	}
 }
 
-func connectDirectory(c *cli.Context, s Streams, dir string) error {
-	remote, err := hubRemote(c)
+func connectDirectory(c *cli.Context, s Streams, remote gitsetup.Remote, dir string) error {
+	err := remote.Connect(c.Context, dir)
 	if err != nil {
-		return err
-	}
-	if err := remote.Connect(c.Context, dir); err != nil {
 		return err
 	}
 	fmt.Fprintf(s.Err, "The remote hub is %s.\n", remote.URL())
 	warnOfCAVariable(s.Err, remote)
 	return nil
-}
-
-// connectNewDirectory cannot fail, because the files are of use without Git, a login or a hub.
-func connectNewDirectory(c *cli.Context, s Streams, dir string) {
-	if gitsetup.InWorkingCopy(dir) {
-		fmt.Fprintln(s.Err, "The directory is already in a Git working copy, whose settings are unchanged.")
-		return
-	}
-	if err := connectDirectory(c, s, dir); err != nil {
-		flags := "--connect"
-		if c.IsSet("team") {
-			flags += " --team " + c.String("team")
-		}
-		fmt.Fprintf(s.Err, "Git is not set up: %v. With Git and a login, run `atoll fleet init %s` in the directory.\n", err, flags)
-	}
 }
 
 func checkNameFlags(c *cli.Context, flags ...string) error {
@@ -105,8 +99,8 @@ func checkInitArguments(c *cli.Context) error {
 		return err
 	}
 	switch {
-	case c.Bool("connect") && (c.Bool("schemas") || c.Bool("renovate") || c.Bool("no-git") || c.IsSet("namespace")):
-		return remedy.Wrap(errors.New("--connect only sets up Git"), "combine it with no other flag than --team")
+	case c.Bool("connect") && (c.Bool("schemas") || c.Bool("renovate")):
+		return remedy.Wrap(errors.New("--connect does not go with --schemas or --renovate"), "run the command once for each")
 	case c.NArg() > 1:
 		return remedy.Wrap(errors.New("more than one directory is named"), "atoll fleet init my-fleet")
 	case c.Bool("schemas") && c.Bool("renovate"):

@@ -59,16 +59,22 @@ func TestLoginKeySendsTheTokenOnlyToThePinnedHub(t *testing.T) {
 	}{
 		{[]string{"login"}, 2, "no login key"},
 		{[]string{"login", loginkey.Prefix + "tulip"}, 2, "standard input"},
-		{[]string{"init", "--no-git", dir}, 0, "Next"},
+		{[]string{"init", dir}, 0, "again with --connect"},
+		{[]string{"init", dir + " of a script"}, 0, "Next"},
 		{[]string{"clone", dir}, 1, "is not empty"},
 		{[]string{"init", "--connect", dir}, 0, hub.URL + "/git/fleet"},
-		{[]string{"init", "--team", "loyalty", filepath.Join(dir, "below")}, 0, "settings are unchanged"},
-		{[]string{"init", "--team", "loyalty", dir + "2"}, 0, hub.URL + "/git/loyalty"},
+		{[]string{"init", "--connect", "--team", "loyalty", filepath.Join(dir, "below")}, 1, "inside another Git working copy"},
+		{[]string{"init", "--connect", "--team", "loyalty", dir + "2"}, 0, hub.URL + "/git/loyalty"},
 	} {
 		code, _, said := call(t, append([]string{"fleet"}, row.args...)...)
 		if code != row.code || !strings.Contains(said, row.want) || strings.Contains(said, "tulip") {
 			t.Errorf("%v: exit code %d\n%s", row.args, code, said)
 		}
+	}
+	// Released scripts go on with their own `git init` and `git remote add hub`.
+	_, err := os.Stat(filepath.Join(dir+" of a script", ".git"))
+	if !os.IsNotExist(err) {
+		t.Errorf("init has run Git without --connect: %v", err)
 	}
 	config := string(checktest.Must(os.ReadFile(filepath.Join(dir, ".git", "config"))))
 	if strings.Contains(config, "tulip") || !strings.Contains(config, "hub-ca.crt") {

@@ -64,7 +64,7 @@ func fleetGitCredential(s Streams) *cli.Command {
 		Name:      "git-credential",
 		Usage:     "give git the token of your login; git runs this as a credential helper",
 		ArgsUsage: "get",
-		Description: "The helper answers only for the hub that you are logged in to. `atoll fleet clone` and `atoll fleet init` configure it.\n\n" +
+		Description: "The helper answers only for the hub that you are logged in to. `atoll fleet clone` and `atoll fleet init --connect` configure it.\n\n" +
 			"Example:\n\n   git config --global credential.https://hub.example.helper '!atoll fleet git-credential'",
 		Flags: hubFlags(),
 		Action: func(c *cli.Context) error {
