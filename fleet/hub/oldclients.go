@@ -29,9 +29,9 @@ func hideEmptyRollouts(next http.Handler) http.Handler {
 	})
 }
 
-// isFleetCommand recognises client-go's default User-Agent in an atoll binary, such as "atoll/v1.37.3+atoll1 (...)".
-// Users may rename the binary, and a plain `go build` stamps no version, so either half is enough.
+// isFleetCommand recognises a list request of `atoll fleet` 0.2 to 0.5. Those versions name no User-Agent, which kubectl
+// and client-go's clients do, and all have the same page size and timeout.
 func isFleetCommand(r *http.Request) bool {
-	agent := r.UserAgent()
-	return (strings.HasPrefix(agent, "atoll") || strings.Contains(agent, "+atoll")) && r.Header.Get("Kubectl-Command") == ""
+	query := r.URL.Query()
+	return strings.HasPrefix(r.UserAgent(), "Go-http-client/") && query.Get("limit") == "2500" && query.Get("timeout") == "30s"
 }

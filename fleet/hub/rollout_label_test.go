@@ -19,18 +19,17 @@ func TestARolloutWithoutAppsHasTheReleaseLabel(t *testing.T) {
 	if r := getRollout(t, empty); len(r.Spec.Apps) > 0 || r.Labels[hubapi.LabelRelease] != empty || r.Labels[hubapi.LabelEmptyRelease] != empty {
 		t.Fatalf("apps %v, labels %v", r.Spec.Apps, r.Labels)
 	}
-	const released = "/v1.37.3+atoll1 (linux/amd64) kubernetes/cb6f671"
+	const ofReleasedCLI = "&limit=2500&timeout=30s"
 	for _, client := range []struct {
-		agent, kubectl string
-		listed         bool
+		agent, query string
+		listed       bool
 	}{
-		{"kubectl/v1.37.0", "kubectl get", true}, {"atoll" + released, "kubectl get", true}, {"python-requests/2.32", "", true},
-		{"atoll" + released, "", false}, {"renamed" + released, "", false},
+		{"kubectl/v1.37.0", "&limit=500", true}, {"operator/v0.0.0", ofReleasedCLI, true}, {"Go-http-client/1.1", "", true},
+		{"Go-http-client/1.1", ofReleasedCLI, false},
 	} {
 		for _, selector := range []string{hubapi.LabelRelease, hubapi.LabelRelease + "=" + empty} {
-			path := "/apis/" + api.GroupVersion.String() + "/rollouts?labelSelector=" + url.QueryEscape(selector)
-			header := http.Header{"User-Agent": {client.agent}, "Kubectl-Command": {client.kubectl}}
-			answer := ask(t, f.token(), http.MethodGet, path, header)
+			path := "/apis/" + api.GroupVersion.String() + "/rollouts?labelSelector=" + url.QueryEscape(selector) + client.query
+			answer := ask(t, f.token(), http.MethodGet, path, http.Header{"User-Agent": {client.agent}})
 			body := bodyOf(t, answer)
 			if answer.StatusCode != http.StatusOK || strings.Contains(body, hubapi.LabelEmptyRelease+`":"`+empty) != client.listed {
 				t.Errorf("%+v selects %s: %d %.300s", client, selector, answer.StatusCode, body)
