@@ -25,13 +25,10 @@ const envPlanted = "ATOLL_TEST_PLANTED"
 
 const markPrefix = "Zq8xW3vJ"
 
-// planted holds the marked values of this process, by place.
-var planted = map[string]string{}
-
 // mark returns the value to plant in a place.
 func mark(place string) string {
-	planted[place] = markPrefix + strings.ReplaceAll(place, " ", "-") + "-7Kw"
-	return planted[place]
+	shared.planted[place] = markPrefix + strings.ReplaceAll(place, " ", "-") + "-7Kw"
+	return shared.planted[place]
 }
 
 // formsOf returns a value as it is, and the part of its base64 that is the same in any surrounding text.
@@ -56,7 +53,7 @@ func indexOfValue(text, value string) int {
 // search fails the test for each marked value in a text, except those of the places that the reader may see.
 func search(t *testing.T, where, text string, allowed ...string) {
 	t.Helper()
-	for place, value := range planted {
+	for place, value := range shared.planted {
 		if at := indexOfValue(text, value); at >= 0 && !hasAnyPrefix(place, allowed...) {
 			t.Errorf("%s has the %s: ...%s...", where, place, text[max(at-200, 0):min(at+80, len(text))])
 		}
@@ -71,8 +68,6 @@ type echoHost struct {
 	requests      buffer // with their credentials
 	messages      buffer // the bodies of alerts and commit statuses
 }
-
-var echo echoHost // set by plantInSettings
 
 func (e *echoHost) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body) // a part is quoted as well as the whole
@@ -117,7 +112,7 @@ func (e *echoHost) await(t *testing.T, places ...string) {
 	t.Helper()
 	for _, place := range places {
 		eventually(t, "the "+place, func() string {
-			if indexOfValue(e.requests.String(), planted[place]) < 0 {
+			if indexOfValue(e.requests.String(), shared.planted[place]) < 0 {
 				return "was not sent"
 			}
 			return ""
@@ -128,8 +123,9 @@ func (e *echoHost) await(t *testing.T, places ...string) {
 // plantInSettings gives the hub an identity provider, a bucket for its backups, a log store and a broker. The servers
 // end with the process.
 func plantInSettings(cfg *hub.Config, dir string) error {
-	echo.secure, echo.plain = httptest.NewTLSServer(&echo), httptest.NewServer(&echo)
-	echo.ca = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: echo.secure.Certificate().Raw}))
+	shared.planted, shared.echo = map[string]string{}, &echoHost{}
+	shared.echo.secure, shared.echo.plain = httptest.NewTLSServer(shared.echo), httptest.NewServer(shared.echo)
+	shared.echo.ca = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: shared.echo.secure.Certificate().Raw}))
 	var errs []error
 	file := func(name, text string) string {
 		errs = append(errs, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
@@ -137,17 +133,17 @@ func plantInSettings(cfg *hub.Config, dir string) error {
 	}
 	cfg.Log = slog.New(slog.NewTextHandler(shared.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	cfg.SSO = &hub.SSO{
-		Issuer: echo.secure.URL + "/sso", ClientID: "hub", ClientSecretFile: file("sso", mark("client secret")), Roots: []byte(echo.ca),
+		Issuer: shared.echo.secure.URL + "/sso", ClientID: "hub", ClientSecretFile: file("sso", mark("client secret")), Roots: []byte(shared.echo.ca),
 		UsernameClaim: "email", Recheck: time.Minute, Lifetime: time.Hour,
 	}
 	cfg.BackupSchedule.Location = hub.BackupLocation{
-		Address: echo.plain.URL + "/bucket/hub", Region: "eu", CredentialsFile: file("bucket", fmt.Sprintf(
+		Address: shared.echo.plain.URL + "/bucket/hub", Region: "eu", CredentialsFile: file("bucket", fmt.Sprintf(
 			"[default]\naws_access_key_id = id\naws_secret_access_key = %s\naws_session_token = %s\n", mark("bucket key"), mark("bucket token"))),
 	}
 	cfg.Telemetry = hub.Telemetry{
-		LogsURL:         echo.plain.URL + "/store/logs?key=" + mark("log store query"),
+		LogsURL:         shared.echo.plain.URL + "/store/logs?key=" + mark("log store query"),
 		LogsHeadersFile: file("logs", "Authorization: Basic "+base64.StdEncoding.EncodeToString([]byte("hub:"+mark("log store password")))),
-		MQTTURL:         "mqtt://" + strings.TrimPrefix(echo.plain.URL, "http://"), MQTTUsername: "hub",
+		MQTTURL:         "mqtt://" + strings.TrimPrefix(shared.echo.plain.URL, "http://"), MQTTUsername: "hub",
 		MQTTPasswordFile: file("mqtt", mark("broker password")),
 	}
 	return errors.Join(errs...)

@@ -53,12 +53,12 @@ func awaitText(t *testing.T, what, want string, read func() string) {
 
 // plantInArchive must come first: the hub fetches only the fleet's own Source as an archive, and not if it has teams.
 func plantInArchive(t *testing.T) {
-	address := echo.secure.URL + "/broken.tgz?token=" + mark(inSourceURL+" of an archive")
+	address := shared.echo.secure.URL + "/broken.tgz?token=" + mark(inSourceURL+" of an archive")
 	storeSecret(t, "echo", "fleet.atoll.dev/host", map[string]string{
-		"host": echo.host(), "ca.crt": echo.ca, "username": "fleet", "password": mark("host password"), "images": "true", "teams": "*",
+		"host": shared.echo.host(), "ca.crt": shared.echo.ca, "username": "fleet", "password": mark("host password"), "images": "true", "teams": "*",
 	})
 	checktest.NoError(t, patchSourceSpec("fleet", fmt.Sprintf(`{"type":"Archive","url":%q,"checksum":"sha256:%064d"}`, address, 0)))
-	search(t, "the status of an archive", awaitSource(t, "fleet", "Failed", echo.host(), "").Message)
+	search(t, "the status of an archive", awaitSource(t, "fleet", "Failed", shared.echo.host(), "").Message)
 	checktest.NoError(t, patchSourceSpec("fleet", `{"type":"Hosted","url":null,"checksum":null}`))
 }
 
@@ -69,7 +69,7 @@ func plantInRepository(t *testing.T) (c *clone, release string, store *shop) {
 	makeSite(t, leakSite, "south")
 	var made hub.MadeToken
 	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: leakSite}, &made)
-	planted["enrolment token"] = made.Text
+	shared.planted["enrolment token"] = made.Text
 	store = open(t, enrolShop(t, "", made.Text))
 	encrypted := checktest.Must(secrets.Encrypt([]byte(secretManifest("sealed", mark("encrypted value"))), []string{key.Recipient}, "", time.Now()))
 	c = fleetClone(t, "leak-pusher")
@@ -106,15 +106,15 @@ func failAtHosts(t *testing.T, c *clone) map[string]map[string]string {
 		"bad YAML":   {"menu/app.yaml": app(""), "menu/s.yaml": secretManifest("s", "*"+mark("refused alias"))},
 	}
 	for _, path := range []string{"/team", "/broken"} {
-		moved := strings.NewReplacer(origin.Host+"/team", echo.host()+path)
+		moved := strings.NewReplacer(origin.Host+"/team", shared.echo.host()+path)
 		apps["chart"+path] = map[string]string{"menu/app.yaml": moved.Replace(chart), render.LockFile: moved.Replace(string(locked.Content))}
 		apps["archive"+path] = map[string]string{"menu/app.yaml": app(fmt.Sprintf(
-			"engine: kustomize\narchive: {url: '%s%s/menu.tgz', checksum: 'sha256:%064d'}", echo.secure.URL, path, 0))}
-		image := echo.host() + path + "/menu:1"
+			"engine: kustomize\narchive: {url: '%s%s/menu.tgz', checksum: 'sha256:%064d'}", shared.echo.secure.URL, path, 0))}
+		image := shared.echo.host() + path + "/menu:1"
 		apps["image"+path] = map[string]string{
 			"menu/app.yaml": app(""), "menu/pod.yaml": "{apiVersion: v1, kind: Pod, metadata: {name: menu}, spec: {containers: [{name: a, image: '" + image + "'}]}}",
 		}
-		_, body := call(t, shared.http, "", http.MethodGet, "/v2/"+strings.Replace(echo.host(), ":", "_", 1)+path+"/menu/manifests/1", nil)
+		_, body := call(t, shared.http, "", http.MethodGet, "/v2/"+strings.Replace(shared.echo.host(), ":", "_", 1)+path+"/menu/manifests/1", nil)
 		search(t, "a pull through the hub's registry", body)
 	}
 	for name, files := range apps {
@@ -126,26 +126,26 @@ func failAtHosts(t *testing.T, c *clone) map[string]map[string]string {
 		search(t, "the refusal of a push of "+name, out)
 		c.git("reset", "-q", "--hard", "HEAD^")
 	}
-	echo.await(t, "host password")
+	shared.echo.await(t, "host password")
 	return apps
 }
 
 // plantInSources returns the names of Sources that fail.
 func plantInSources(t *testing.T) (names []string) {
-	storeSecret(t, "ca", "", map[string]string{"ca.crt": echo.ca})
-	storeSecret(t, "login", "", map[string]string{"ca.crt": echo.ca, "username": "hub", "password": mark("Git password")})
+	storeSecret(t, "ca", "", map[string]string{"ca.crt": shared.echo.ca})
+	storeSecret(t, "login", "", map[string]string{"ca.crt": shared.echo.ca, "username": "hub", "password": mark("Git password")})
 	storeSecret(t, "webhook", "", map[string]string{"token": mark("webhook token")})
 	storeSecret(t, "key", "", map[string]string{"identity": mark("SSH key"), "known_hosts": "x"})
 	storeSecret(t, "signers", "", map[string]string{"keys": mark("private key among signers")})
-	at := func(login, path string) string { return "https://" + login + echo.host() + path }
+	at := func(login, path string) string { return "https://" + login + shared.echo.host() + path }
 	for name, spec := range map[string]api.SourceSpec{
 		"refused": {Type: "Git", URL: at("", "/a.git"), SecretRef: "login", WebhookSecretRef: "webhook"},
 		"broken":  {Type: "Git", URL: at("", "/broken.git"), SecretRef: "login"},
 		"user":    {Type: "Git", URL: at(mark(inSourceURL+" user")+"@", "/a.git"), SecretRef: "ca"},
 		"login":   {Type: "Git", URL: at("hub:"+mark(inSourceURL+" password")+"@", "/broken.git"), SecretRef: "ca"},
 		"query":   {Type: "Git", URL: at("", "/a.git?private_token="+mark(inSourceURL+" query")), SecretRef: "ca"},
-		"scheme":  {Type: "Git", URL: "git://hub:" + mark(inSourceURL+" of another scheme") + "@" + echo.host() + "/a.git"},
-		"ssh":     {Type: "Git", URL: "ssh://git@" + echo.host() + "/a.git", SecretRef: "key"},
+		"scheme":  {Type: "Git", URL: "git://hub:" + mark(inSourceURL+" of another scheme") + "@" + shared.echo.host() + "/a.git"},
+		"ssh":     {Type: "Git", URL: "ssh://git@" + shared.echo.host() + "/a.git", SecretRef: "key"},
 		"signed":  {Type: "Git", URL: at("", "/a.git"), SecretRef: "login", Verify: &api.SourceVerify{SecretRef: "signers"}},
 	} {
 		createSource(t, name, spec)
@@ -154,7 +154,7 @@ func plantInSources(t *testing.T) (names []string) {
 	for _, name := range names {
 		awaitSource(t, name, "Failed", "", "")
 	}
-	echo.await(t, "Git password", inSourceURL+" user", inSourceURL+" password", inSourceURL+" query")
+	shared.echo.await(t, "Git password", inSourceURL+" user", inSourceURL+" password", inSourceURL+" query")
 	_, body := call(t, shared.nobody, "wrong", http.MethodPost, "/v1/webhooks/refused", "{}")
 	search(t, "the answer to a webhook", body)
 	return names
@@ -166,9 +166,9 @@ func plantInCommitStatuses(t *testing.T, apps map[string]map[string]string) {
 	awaitSource(t, "origin", "NotReleased", "", "")
 	origin := newClone(t)
 	origin.git("remote", "add", "hub", userURL(t, "leak-ci", "atoll-fleet-editor", "origin"))
-	planted["token of the pull"] = origin.token()
+	shared.planted["token of the pull"] = origin.token()
 	storeSecret(t, "origin", "", map[string]string{"password": origin.token(), "ca.crt": string(shared.config.CAData)})
-	storeSecret(t, "statuses", "", map[string]string{"password": mark("commit status token"), "ca.crt": echo.ca})
+	storeSecret(t, "statuses", "", map[string]string{"password": mark("commit status token"), "ca.crt": shared.echo.ca})
 	source := func() string {
 		return string(checktest.Must(json.Marshal(checktest.Must(kinds.Get[api.Source](t.Context(), shared.objects, leakTeam)).Status)))
 	}
@@ -179,18 +179,18 @@ func plantInCommitStatuses(t *testing.T, apps map[string]map[string]string) {
 		origin.git("push", "hub", "main")
 		hours++ // a changed spec is pulled at once
 		checktest.NoError(t, patchSourceSpec(leakTeam, fmt.Sprintf(`{"type":"Git","url":"%s/git/origin","secretRef":"origin","interval":"%dh",
-			"commitStatus":{"provider":"GitHub","secretRef":"statuses","apiURL":"%s/api"}}`, shared.url, hours, echo.secure.URL)))
+			"commitStatus":{"provider":"GitHub","secretRef":"statuses","apiURL":"%s/api"}}`, shared.url, hours, shared.echo.secure.URL)))
 		awaitText(t, "the refusal of "+name, `"refused":{"commit":"`+commit, source)
 		search(t, "the Source after "+name, source())
 	}
-	awaitText(t, "a commit status", "refused", echo.messages.String)
+	awaitText(t, "a commit status", "refused", shared.echo.messages.String)
 	awaitText(t, "the failure of a commit status", "answered 401", source)
-	echo.await(t, "commit status token")
+	shared.echo.await(t, "commit status token")
 }
 
 // plantInReceivers returns the names of Receivers that fail to deliver an alert.
 func plantInReceivers(t *testing.T) (names []string) {
-	hook := echo.secure.URL + "/hook/"
+	hook := shared.echo.secure.URL + "/hook/"
 	for name, r := range map[string]struct {
 		url    string
 		secret map[string]string
@@ -200,7 +200,7 @@ func plantInReceivers(t *testing.T) (names []string) {
 		"basic":  {hook, map[string]string{"username": "hub", "password": mark("receiver password")}},
 		"signs":  {hook, map[string]string{"signingSecret": mark("malformed signing secret")}},
 	} {
-		r.secret["ca.crt"] = echo.ca
+		r.secret["ca.crt"] = shared.echo.ca
 		storeSecret(t, "receiver-"+name, api.ReceiverSecretType, r.secret)
 		admin(t, http.MethodPost, fleetPath+"receivers", api.Receiver{
 			TypeMeta: metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Receiver"}, ObjectMeta: metav1.ObjectMeta{Name: name},
@@ -219,7 +219,7 @@ func plantInReceivers(t *testing.T) (names []string) {
 			return fmt.Sprint(checktest.Must(kinds.Get[api.Receiver](t.Context(), shared.objects, name)).Status)
 		})
 	}
-	echo.await(t, "chat path", "chat query", inReceiverURL, "receiver token", "receiver password")
+	shared.echo.await(t, "chat path", "chat query", inReceiverURL, "receiver token", "receiver password")
 	return names
 }
 
@@ -244,5 +244,5 @@ func failWithSettings(t *testing.T, store *shop) {
 		admin(t, http.MethodGet, "/v1/status", nil, &status)
 		return fmt.Sprintf("%+v", status.Backup)
 	})
-	echo.await(t, "client secret", "log store password", "log store query", "bucket token")
+	shared.echo.await(t, "client secret", "log store password", "log store query", "bucket token")
 }

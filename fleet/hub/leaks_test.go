@@ -53,7 +53,7 @@ func TestNoPlantedSecretLeaks(t *testing.T) {
 		search(t, "a plan for "+r.token.User, planned, r.maySee("/v1/plan")...)
 		rendered := r.read("/v1/releases/newest/rendered?site=" + leakSite)
 		switch user := r.token.User; {
-		case r.clones && !strings.Contains(rendered, planted[inRepository+" variable"]):
+		case r.clones && !strings.Contains(rendered, shared.planted[inRepository+" variable"]):
 			t.Errorf("%s may clone, but does not get a Secret's clear values: %s", user, rendered)
 		case user == "south-viewer" && !strings.Contains(rendered, `"hidden-`):
 			t.Errorf("%s gets no Secret with hidden values: %s", user, rendered)
@@ -62,7 +62,7 @@ func TestNoPlantedSecretLeaks(t *testing.T) {
 		}
 	}
 
-	search(t, "the alerts and commit statuses", echo.messages.String())
+	search(t, "the alerts and commit statuses", shared.echo.messages.String())
 	search(t, "the hub's log", shared.logs.String())
 	last := ask(t, "", http.MethodDelete, fleetPath+"sources/none", http.Header{"Authorization": {"Bearer " + c.token()}}).Header.Get("Audit-Id")
 	audit := func() string {
@@ -92,7 +92,7 @@ func everyRole(t *testing.T) []reader {
 			reader{grantee(t, "south-"+role, role, "south", ""), false}, reader{grantee(t, "everywhere-"+role, role, "", ""), true})
 	}
 	for _, r := range readers {
-		planted["token of "+r.token.User] = r.token.Token
+		shared.planted["token of "+r.token.User] = r.token.Token
 	}
 	return append(readers, reader{&person{t: t, client: shared.nobody}, false})
 }

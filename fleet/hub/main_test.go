@@ -40,6 +40,10 @@ type running struct {
 	logs     *buffer
 	cleanFor string // the test for which the sites of earlier tests were last deleted
 	balancer []byte // authority of the balancer that is said to be before the hub, PEM
+
+	// plantInSettings sets these.
+	planted map[string]string // the marked values, by place
+	echo    *echoHost
 }
 
 type buffer struct {
