@@ -91,7 +91,7 @@ func (c Config) Reconcile(conn *ruleset.Conn) (opened []string, blocks []Block, 
 	for _, t := range tables {
 		chains, failed := t.write(grants[t])
 		if failed != nil {
-			err = remedy.Wrap(failed, "%s", c.remedy(t, t.bases[0]))
+			err = remedy.Wrap(failed, "%s", c.remedy(t, t.bases[0], c.lanLink()))
 		}
 		opened = append(opened, chains...)
 	}
