@@ -17,7 +17,7 @@ import (
 // refusedStatus holds the field of api.SourceStatus that this file owns. The hub discards a refused commit, so nothing
 // else could tell a pipeline that waits for the commit to give up.
 type refusedStatus struct {
-	Refused *api.RefusedCommit `json:"refused,omitempty"`
+	Refused *api.RefusedCommit `json:"refused"`
 }
 
 // reportRefusedPush records why preReceive has refused a push or a pull of the released branch.
@@ -49,7 +49,13 @@ func (s *Sources) writeRefused(ctx context.Context, source *api.Source, refused 
 	if objects.SameJSON(source.Status.Refused, refused) {
 		return
 	}
-	err := s.cfg.Objects.ApplyStatus(ctx, objects.Sources, source.Name, "refused", refusedStatus{refused})
+	var err error
+	if refused == nil {
+		// Before the first release this is the only field, and an apply without it would leave an invalid null status.
+		err = s.cfg.Objects.PatchStatus(ctx, objects.Sources, source.Name, refusedStatus{})
+	} else {
+		err = s.cfg.Objects.ApplyStatus(ctx, objects.Sources, source.Name, "refused", refusedStatus{refused})
+	}
 	if err != nil && !apierrors.IsNotFound(err) {
 		s.cfg.Log.Warn("the refused commit of a source is not written", "source", source.Name, "err", err)
 	}
