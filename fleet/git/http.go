@@ -99,7 +99,7 @@ func (s *Server) refuse(w http.ResponseWriter, err error) {
 		w.Header().Set("WWW-Authenticate", `Basic realm="atoll"`)
 		http.Error(w, "log in with your name and a token as password", http.StatusUnauthorized)
 	case errors.Is(err, ErrForbidden):
-		http.Error(w, "you may not do this with this repository", http.StatusForbidden)
+		http.Error(w, "you may not do this with this repository; `atoll fleet whoami` shows your roles", http.StatusForbidden)
 	case errors.Is(err, ErrNoRepository):
 		http.Error(w, "there is no such repository", http.StatusNotFound)
 	default:

@@ -1,6 +1,8 @@
 package team
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -19,7 +21,7 @@ func Advise(t *api.Team, o *unstructured.Unstructured) []Problem {
 	if !Allows(o.GroupVersionKind().GroupKind()) {
 		return nil
 	}
-	return slices.Concat(checkRules(allocationRules(t), o), servedHosts(t, o), WideAntiAffinity(t, o))
+	return slices.Concat(checkRules(allocationRules(t), o), servedHosts(t, o), hostsWithSite(t, o), WideAntiAffinity(t, o))
 }
 
 // allocationRules cover what the API server allocates before admission, so that a policy could not tell a stated value
@@ -49,6 +51,22 @@ func servedHosts(t *api.Team, o *unstructured.Unstructured) []Problem {
 		rules[i].served = ""
 	}
 	return checkRules(rules, o)
+}
+
+// hostsWithSite finds the hosts that contain the site's name and are not the team's at every site. Check leaves those to
+// the site, and a grant for one site can make such a host right there.
+func hostsWithSite(t *api.Team, o *unstructured.Unstructured) []Problem {
+	rules := hostNameRules(t, "is not a host of team "+t.Name+" at every site"+has(t.Spec.Hosts)+", and a site refuses a host that is not",
+		"use a granted host, or ask the platform team for this one")
+	if !slices.ContainsFunc(rules, func(r rule) bool { return r.covers(o.GetKind()) }) || len(checkRules(rules, o)) > 0 {
+		return nil
+	}
+	text, err := json.Marshal(o.Object)
+	atSomeSite := &unstructured.Unstructured{}
+	if err != nil || json.Unmarshal(bytes.ReplaceAll(text, []byte("${site}"), []byte("some-site")), &atSomeSite.Object) != nil {
+		return nil // not an object that a site would get
+	}
+	return checkRules(rules, atSomeSite)
 }
 
 func portsOf(t *api.Team) (ports []string) {

@@ -130,6 +130,7 @@ func TestAGrantOfAllInternalKeepsServedHosts(t *testing.T) {
 		"points.internal": "", "a.loyalty.oslo.atoll.internal": "",
 		"points.atoll.internal": "warned", "points.oslo.atoll.internal": "warned", "a.b.c.oslo.atoll.internal": "warned",
 		"db.shop.oslo.atoll.internal": "refused", "*.shop.oslo.atoll.internal": "refused", "points.example": "refused",
+		"a.loyalty.${site}.atoll.internal": "", "db.shop.${site}.atoll.internal": "warned", "till.${site}.example": "warned", "${host}": "",
 	} {
 		o := &unstructured.Unstructured{}
 		text := fmt.Sprintf("{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {namespace: loyalty}, spec: {rules: [{host: %q}]}}", host)

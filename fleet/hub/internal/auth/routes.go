@@ -90,7 +90,7 @@ func (u tokenServer) serveDelete(r *http.Request, who user.Info) error {
 	}
 	switch {
 	case errors.Is(err, sites.ErrNotFound):
-		return route.Fail(http.StatusNotFound, fmt.Errorf("there is no token %s", id))
+		return route.Fail(http.StatusNotFound, fmt.Errorf("there is no token %s; `atoll fleet user list` shows each token's ID", id))
 	case err != nil:
 		return err
 	default:
