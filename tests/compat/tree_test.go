@@ -82,7 +82,7 @@ type tree struct {
 // too, because their own versions would compile another Kubernetes. foreign_test.go covers what that hides.
 func todaysDependencies(t *testing.T) types.Importer {
 	t.Helper()
-	exports := map[string]string{}
+	exports := map[string]string{"github.com/containerd/containerd/v2/plugins/diff/walking/plugin": ""} // only the releases import it
 	for _, p := range goList(t, root, "./...") {
 		for _, path := range p.Imports {
 			if p.Name != "main" && !within(path, module) {
