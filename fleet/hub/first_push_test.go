@@ -3,9 +3,14 @@ package hub_test
 import (
 	"strings"
 	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/internal/checktest"
 )
 
-// The refusal is then all that the Source's status holds.
 func TestRefusalOfTheFirstPushEndsWithTheNext(t *testing.T) {
 	const refusal = "source debut-a: the hub refused commit"
 	f := newTeamFleet(t, "debut")
@@ -20,6 +25,9 @@ func TestRefusalOfTheFirstPushEndsWithTheNext(t *testing.T) {
 		}
 		return ""
 	})
+	// In a new hub the refusal is all that the fleet's own Source has in its status. A team's Source has a state too.
+	checktest.Must(shared.objects.Resource(api.GroupVersion.WithResource("sources")).Patch(t.Context(), "debut-a", types.MergePatchType,
+		[]byte(`{"status":{"state":null,"message":null}}`), metav1.PatchOptions{}, "status"))
 	f.rollOut("a", "points", "points-1")
 	eventually(t, "the end of the refusal", func() string {
 		if out := f.a.command("status"); strings.Contains(out, refusal) {
