@@ -111,7 +111,7 @@ func slim(o any) (any, error) {
 		n.ManagedFields, n.Status.Images, n.Status.VolumesInUse = nil, nil, nil
 		maps.DeleteFunc(n.Annotations, func(key, _ string) bool {
 			return key != versionAnnotation && key != diskAnnotation && key != fault.Disk && key != diskkey.ModeAnnotation && key != diskkey.IDAnnotation &&
-				key != hosts.RebootAnnotation && key != rootAnnotation && key != bootAnnotation
+				key != hosts.RebootAnnotation && key != hosts.OlderRuncAnnotation && key != rootAnnotation && key != bootAnnotation
 		})
 	}
 	return o, nil
