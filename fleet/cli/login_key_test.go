@@ -72,7 +72,7 @@ func TestLoginKeySendsTheTokenOnlyToThePinnedHub(t *testing.T) {
 		}
 	}
 	// Released scripts go on with their own `git init` and `git remote add hub`.
-	_, err := os.Stat(filepath.Join(dir+" of a script", ".git"))
+	_, err = os.Stat(filepath.Join(dir+" of a script", ".git"))
 	if !os.IsNotExist(err) {
 		t.Errorf("init has run Git without --connect: %v", err)
 	}
