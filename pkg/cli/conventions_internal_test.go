@@ -202,7 +202,7 @@ func TestFlagsBeforeTheSubcommand(t *testing.T) {
 			}
 		}
 	})
-	for _, line := range []string{"--kubeconfig", "--kubeconfig f", "--kubeconfig f stauts", "--kubeconfig f site", "--kubeconfig f init"} {
+	for _, line := range []string{"--kubeconfig", "--kubeconfig f", "--kubeconfig f stauts", "--kubeconfig f site", "--kubeconfig f logout"} {
 		if p := probeLine(t, "atoll fleet "+line); !p.refused() {
 			t.Errorf("%s: %+v", line, p)
 		}
