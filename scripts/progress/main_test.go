@@ -80,7 +80,8 @@ func TestWithGo(t *testing.T) {
 		checktest.NoError(t, os.WriteFile(name, []byte(text), 0o644))
 	}
 	write("go.mod", "module example.com/m\n")
-	write("cached/cached.go", "package cached\n")
+	write("cached/cached.go", "package cached\nimport _ \"embed\"\n//go:embed text\nvar Text string\n")
+	write("cached/text", "text")
 	write("m.go", "package m\nimport _ \"example.com/m/cached\"\nvar _ = missing\n")
 	var out strings.Builder
 	err := build(&display{w: &out}, []string{"."})
@@ -88,7 +89,7 @@ func TestWithGo(t *testing.T) {
 		t.Errorf("a compile error gave %v:\n%s", err, &out)
 	}
 	p := checktest.Must(readPlan(t.Context(), "."))
-	if p.packages != 2 || len(p.costs) != 1 || p.costs[p.main] <= packageCost {
-		t.Errorf("with one of two packages in the cache, the plan is %+v", p)
+	if p.packages < 2 || len(p.costs) != 1 || p.costs[p.main] <= packageCost {
+		t.Errorf("with all but one package in the cache, the plan is %+v", p)
 	}
 }

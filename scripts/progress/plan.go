@@ -23,7 +23,8 @@ type plan struct {
 
 // readPlan lists a package and its imports. GOFLAGS must have the flags of the build, or all packages seem stale.
 func readPlan(ctx context.Context, target string) (plan, error) {
-	const fields = "-json=ImportPath,Dir,GoFiles,Stale"
+	// Without EmbedFiles, go list leaves those files out of the cache key, and their packages and all importers seem stale.
+	const fields = "-json=ImportPath,Dir,GoFiles,EmbedFiles,Stale"
 	out, err := exec.CommandContext(ctx, "go", "list", "-e", "-deps", fields, target).Output()
 	if err != nil {
 		return plan{}, fmt.Errorf("go list %s: %w", target, err)
