@@ -15,6 +15,7 @@ type backoff struct {
 	refused  bool          // for a reason that does not pass by itself
 
 	intercepted bool // the attempt ended before the hub
+	unreached   bool // the attempt opened no connection
 }
 
 const (
@@ -25,6 +26,9 @@ const (
 
 	// retryIntercepted replaces retryMost, because somebody who has signed in at a captive portal waits for the site.
 	retryIntercepted = 2 * time.Minute
+	// retryUnreached replaces retryMost while no connection opens. Such an attempt costs the hub nothing, and only the
+	// next attempt can tell the site that its uplink is back.
+	retryUnreached = 30 * time.Second
 )
 
 // next is the pause before the next attempt: anywhere below its bound, so that thousands do not come together.
@@ -38,8 +42,11 @@ func (b backoff) next(chance func() float64) time.Duration {
 	}
 	// Sites must spread over the whole bound, and retry.Delay would spread them over a quarter.
 	bound = retry.Exact(bound, retryMost, b.failures-patience)
-	if b.intercepted {
+	switch {
+	case b.intercepted:
 		bound = min(bound, max(retryIntercepted, b.over))
+	case b.unreached:
+		bound = min(bound, max(retryUnreached, b.over))
 	}
 	pause := time.Duration(chance() * float64(bound))
 	if b.failures > 1 || b.refused {

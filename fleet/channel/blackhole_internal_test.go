@@ -38,6 +38,6 @@ func TestAPortalIsAskedAgainSoon(t *testing.T) {
 	c, old := NewClient(ClientConfig{}), backoff{failures: 1000}
 	portal, cut := c.after(old, false, balancer.ErrIntercepted).next(longest), c.after(old, false, io.EOF).next(longest)
 	if portal != retryIntercepted || cut != retryMost {
-		t.Errorf("the pause is %s behind a portal, and %s without an uplink", portal, cut)
+		t.Errorf("the pause is %s behind a portal, and %s with a failing hub", portal, cut)
 	}
 }

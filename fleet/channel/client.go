@@ -174,7 +174,9 @@ func (c *Client) Run(ctx context.Context, ready func()) error {
 func (c *Client) after(was backoff, held bool, err error) backoff {
 	next := backoff{failures: was.failures + 1, refused: errors.Is(err, ErrRefused) || errors.Is(err, ErrSuperseded)}
 	next.intercepted = errors.Is(err, balancer.ErrIntercepted) || errors.Is(err, balancer.ErrOldTLS) || errors.As(err, new(x509.UnknownAuthorityError))
-	if held {
+	next.unreached = errors.As(err, new(unreachedError))
+	// The failures during a cut say nothing about the hub, so the first error after the cut is retried soon.
+	if held || (was.unreached && !next.unreached) {
 		next.failures = 1
 	}
 	c.mu.Lock()

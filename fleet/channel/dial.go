@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/coder/websocket"
@@ -23,6 +24,11 @@ import (
 	"github.com/atollhq/atoll/internal/pathmtu"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
+
+// unreachedError marks an attempt that ended before the TLS handshake: in DNS, on the way, at a proxy or at a closed port.
+type unreachedError struct{ error }
+
+func (e unreachedError) Unwrap() error { return e.error }
 
 // dial opens a connection and upgrades it. Where the hub does not see the certificate it sends a nonce, and the site signs it.
 func (c *Client) dial(ctx context.Context) (*websocket.Conn, error) {
@@ -39,7 +45,12 @@ func (c *Client) dial(ctx context.Context) (*websocket.Conn, error) {
 		return nil, err
 	}
 	header := http.Header{wire.HeaderHello: {base64.StdEncoding.EncodeToString(hello)}}
+	var opened atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{TLSHandshakeStart: func() { opened.Store(true) }})
 	ws, answer, err := c.upgrade(ctx, id, header)
+	if err != nil && !opened.Load() {
+		return nil, unreachedError{refusal(answer, err)}
+	}
 	if err != nil && answer != nil && answer.StatusCode == http.StatusUnauthorized && answer.Header.Get(wire.HeaderNonce) != "" {
 		signed, signErr := siteauth.Sign(id.Certificate, answer.Header.Get(wire.HeaderNonce), hello)
 		if signErr != nil {
