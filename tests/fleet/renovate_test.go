@@ -57,7 +57,8 @@ func packedChart(t *testing.T, name, version string) []byte {
 func publishVersions(w *worktree) string {
 	h, t := w.h, w.h.t
 	helm := checktest.Must(registry.NewClient(
-		registry.ClientOptCredentialsFile(t.TempDir()+"/none.json"), registry.ClientOptBasicAuth("ann", h.atoll("fleet", "user", "create", "ann")),
+		registry.ClientOptCredentialsFile(t.TempDir()+"/none.json"),
+		registry.ClientOptBasicAuthForHost(h.address, "ann", h.atoll("fleet", "user", "create", "ann")),
 		registry.ClientOptHTTPClient(&http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool(t, h.caFile())}}})))
 	versions := []string{"1.0.0", "1.1.0"}
 	for _, version := range versions {
