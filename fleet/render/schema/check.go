@@ -3,6 +3,7 @@ package schema
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"regexp"
 	"slices"
@@ -152,21 +153,32 @@ func (c *checker) object(v any, s *Schema) {
 		c.add("write `key: value` lines below it", "is %s, must be a mapping", describe(v))
 		return
 	}
+	keys := slices.Sorted(maps.Keys(m))
 	for _, r := range s.Required {
 		p := s.Properties[r]
-		if m[r] == nil && (p == nil || p.Default == nil && !p.Nullable) {
+		// A misspelt key is one mistake, and is reported at its own line.
+		misspelt := func(key string) bool { return s.refuses(key) && config.Nearest(key, s.knownKeys()) == r }
+		if m[r] == nil && (p == nil || (p.Default == nil && !p.Nullable)) && !slices.ContainsFunc(keys, misspelt) {
 			c.down(r, func() { c.add("add it", "is missing") })
 		}
 	}
-	keys := make([]string, 0, len(m))
-	for key := range m {
-		keys = append(keys, key)
-	}
-	slices.Sort(keys)
 	for _, key := range keys {
 		c.down(key, func() { c.property(key, m[key], s) })
 	}
 }
+
+// refuses reports whether an object of this schema may not have the key.
+func (s *Schema) refuses(key string) bool {
+	if s.Properties[key] != nil || s.Open || s.Embedded {
+		return false
+	}
+	if s.Additional != nil {
+		return s.Additional.Schema == nil && !s.Additional.Allowed
+	}
+	return len(s.Properties) > 0 // a type such as RawExtension says nothing about its content
+}
+
+func (s *Schema) knownKeys() []string { return slices.Sorted(maps.Keys(s.Properties)) }
 
 func (c *checker) property(key string, v any, s *Schema) {
 	if p := s.Properties[key]; p != nil {
@@ -176,15 +188,8 @@ func (c *checker) property(key string, v any, s *Schema) {
 	switch {
 	case s.Additional != nil && s.Additional.Schema != nil:
 		c.value(v, s.Additional.Schema)
-	case s.Additional != nil && s.Additional.Allowed, s.Open, s.Embedded:
-	case len(s.Properties) == 0 && s.Additional == nil:
-		// A type that says nothing about its content, such as RawExtension.
-	default:
-		var known []string
-		for name := range s.Properties {
-			known = append(known, name)
-		}
-		slices.Sort(known)
+	case s.refuses(key):
+		known := s.knownKeys()
 		try := "take it away; known are " + some(known)
 		if near := config.Nearest(key, known); near != "" {
 			try = "did you mean " + near + "?"

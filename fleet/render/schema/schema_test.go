@@ -72,6 +72,8 @@ func TestCheck(t *testing.T) {
 		pod + "    env: [{name: A, value: b}, {name: B}, {name: A}]":                                    "spec.containers[0].env[2].name: item 0 of the list has the same name A",
 		pod + "    ports: [{containerPort: 53, protocol: UDP}, {containerPort: 53}]":                    "",
 		pod + "    ports: [{containerPort: 53, protocol: TCP}, {containerPort: 53}]":                    "spec.containers[0].ports[1].containerPort: item 0 of the list has the same containerPort 53, protocol TCP",
+		pod + "    env: [{nmae: A}]":                                                                    "spec.containers[0].env[0].nmae: there is no such key",
+		pod + "    env: [{value: A}]":                                                                   "spec.containers[0].env[0].name: is missing",
 		pod + "    stdin: 'yes'":                                                                        `spec.containers[0].stdin: is "yes", must be true or false`,
 		pod + "    imagePullPolicy: always":                                                             `spec.containers[0].imagePullPolicy: is "always", must be one of Always, IfNotPresent, Never`,
 		pod + "  terminationGracePeriodSeconds: 99999999999999999999":                                   "spec.terminationGracePeriodSeconds: ",
