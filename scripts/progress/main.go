@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"strings"
 	"time"
 )
 
@@ -61,7 +62,7 @@ func build(d *display, args []string) error {
 	return cmd.Wait()
 }
 
-// follow reports until the build's messages end. It passes on every message that is not the name of a package.
+// follow reports until the build's messages end. It counts packages and downloads, and passes on all other messages.
 func follow(d *display, messages io.Reader, read func() (plan, error)) {
 	lines := make(chan string)
 	go func() {
@@ -86,6 +87,10 @@ func follow(d *display, messages io.Reader, read func() (plan, error)) {
 		case line, open := <-lines:
 			if !open {
 				return
+			}
+			if strings.HasPrefix(line, "go: downloading ") {
+				t.modules++ // hundreds of these lines would push all else off the screen
+				continue
 			}
 			if !importPath.MatchString(line) {
 				d.message(line)

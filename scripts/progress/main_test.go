@@ -45,7 +45,7 @@ func scripted(t *testing.T, terminal bool, planErr error) string {
 func TestLog(t *testing.T) {
 	out := scripted(t, false, nil)
 	for _, want := range []string{
-		"[  30 s] demo: goes on; packages compiled: 10\n",
+		"[  30 s] demo: packages compiled: 10\n",
 		"[ 120 s] demo: 90 of 150 packages, about 3 min left\n",
 		"[ 270 s] demo: 140 of 150 packages, under a minute left\n",
 		"[ 330 s] demo: 150 of 150 packages, linking\n# example.com/p99\nlink: no space left\n",
@@ -56,6 +56,22 @@ func TestLog(t *testing.T) {
 	}
 	if strings.ContainsAny(out, "\r\x1b") || strings.Count(out, "\n") != 13 {
 		t.Errorf("not a quiet log: %q", out)
+	}
+}
+
+func TestDownloadsAreCounted(t *testing.T) {
+	var out strings.Builder
+	synctest.Test(t, func(*testing.T) {
+		r, w := io.Pipe()
+		go func() {
+			defer w.Close()
+			checktest.Must(io.WriteString(w, strings.Repeat("go: downloading example.com/m v1.0.0\n", 300)))
+			time.Sleep(40 * time.Second)
+		}()
+		follow(&display{w: &out, what: "demo", origin: time.Now()}, r, nil)
+	})
+	if want := "[  30 s] demo: modules downloaded: 300\n"; out.String() != want {
+		t.Errorf("got %q, want %q", &out, want)
 	}
 }
 

@@ -64,6 +64,7 @@ func sourceBytes(dir string, files []string) (sum int64) {
 type tracker struct {
 	plan    plan
 	started map[string]time.Time
+	modules int // whose download has started
 }
 
 // estimateAfter is how long a build must have compiled before its speed says anything.
@@ -74,10 +75,12 @@ func (t tracker) line(now time.Time) string {
 	switch {
 	case linking:
 		return fmt.Sprintf("%d of %[1]d packages, linking", t.plan.packages)
+	case len(t.started) == 0 && t.modules > 0:
+		return fmt.Sprintf("modules downloaded: %d", t.modules)
 	case t.plan.packages == 0 && len(t.started) == 0:
-		return "goes on"
+		return "loading the packages"
 	case t.plan.packages == 0:
-		return fmt.Sprintf("goes on; packages compiled: %d", len(t.started))
+		return fmt.Sprintf("packages compiled: %d", len(t.started))
 	}
 	var costDone, costLeft int64
 	done, first := t.plan.packages, now
