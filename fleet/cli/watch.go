@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/term"
 )
@@ -175,6 +177,11 @@ func (p *progress) end(ctx context.Context, s Streams, h watchedHub, st hubapi.S
 	w := s.Err
 	if p.inPlace {
 		w = p.w
+	}
+	if closed := st.Trade[wire.CannotTrade]; closed > 0 {
+		// A rollout halts at its first failures, while other sites of the wave may still be rolling back.
+		fmt.Fprintf(w, "\n%s cannot trade at this moment. `atoll fleet status` shows whether a rollback has restored sales\n",
+			prose.Count(closed, "site"))
 	}
 	for _, r := range left {
 		found, err := h.RolloutFailures(ctx, r.Name)

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/term"
 )
@@ -47,6 +48,22 @@ func stoppedHub(state, message string, outcome hubapi.Outcome) scriptedHub {
 		h.failures = []hubapi.FailureGroup{{App: "pos", Cause: "check sale fails", Sites: []hubapi.FailedSite{{Name: "oslo", Outcome: outcome}}}}
 	}
 	return h
+}
+
+func TestWatchNamesSitesThatAreStillClosed(t *testing.T) {
+	for closed, want := range map[int]bool{0: false, 3: true} {
+		h := scriptedHub{status: func() (hubapi.Status, error) {
+			return hubapi.Status{
+				Newest: "r-2", Rollouts: []hubapi.Rollout{{Name: "r-2", State: api.RolloutHalted}},
+				Trade: map[wire.TradeState]int{wire.CannotTrade: closed},
+			}, nil
+		}}
+		var out strings.Builder
+		err := watchStatus(t.Context(), Streams{Out: &out, Err: &out}, "table", h)
+		if !errors.Is(err, term.ErrProblems) || strings.Contains(out.String(), "cannot trade at this moment") != want {
+			t.Errorf("%d closed: %v:\n%s", closed, err, &out)
+		}
+	}
 }
 
 func TestWatchEndsWithSiteCauseAndCommand(t *testing.T) {
