@@ -245,8 +245,8 @@ func (s *Sim) newSite(name string, id enrol.Identity) *site {
 				followed(w, r)
 				return
 			}
-			if s.cfg.Verdicts && asksForFailureLog(r) {
-				serveNoFailureLog(w)
+			if s.cfg.Verdicts && strings.HasPrefix(r.URL.Path, wire.PathReach) {
+				serveNoCluster(w, r)
 				return
 			}
 			if strings.HasPrefix(r.URL.Path, runapi.Path) {

@@ -74,13 +74,15 @@ func (t *site) stopTrading(ctx context.Context, want *wire.Desired) {
 	retry.Sleep(ctx, t.sim.cfg.ClosedFor)
 }
 
-func asksForFailureLog(r *http.Request) bool {
-	return strings.HasPrefix(r.URL.Path, wire.PathReach) && strings.HasSuffix(r.URL.Path, failurelog.HubPath)
-}
-
-// serveNoFailureLog gives a reason, because the hub takes a site that gives none for an old version.
-func serveNoFailureLog(w http.ResponseWriter) {
+// serveNoCluster answers a request for the site's Kubernetes API. A request for a failure's log gets its reason as an
+// excerpt, because the hub takes a site that gives none for an old version.
+func serveNoCluster(w http.ResponseWriter, r *http.Request) {
+	const reason = "the site is simulated, and runs no containers"
+	if !strings.HasSuffix(r.URL.Path, failurelog.HubPath) {
+		// During discovery, kubectl shows the server's own words only for a refusal in plain text.
+		http.Error(w, reason+"; `sudo make up` starts a real site", http.StatusForbidden)
+		return
+	}
 	w.Header().Set("Content-Type", "application/json")
-	excerpt := failurelog.Excerpt{Missing: "the site is simulated, and runs no containers"}
-	_ = json.NewEncoder(w).Encode(excerpt) // the hub reports an answer that is cut off
+	_ = json.NewEncoder(w).Encode(failurelog.Excerpt{Missing: reason}) // the hub reports an answer that is cut off
 }

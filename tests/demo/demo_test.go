@@ -67,7 +67,8 @@ func TestDemo(t *testing.T) {
 		{"A good push", `100 of 100 sites get something new`, 0},
 		{"A bad push", `Cause: +the site could not trade.*simulated.*\n +Sites: +simulated-.*rolled back(?s:.*)Try: .*atoll fleet`, 3},
 		{"See for how long", `simulated-`, 0},
-		{"A typo", `service\.yaml:\d+.*prots`, 0},
+		{"Revert", `100 of 100 sites active`, 0},
+		{"A typo", `remote rejected.*service\.yaml:\d+.*prots`, 0},
 	} {
 		shell := exec.Command("sh", "-ec", commands("In a second terminal")+commands(step.heading))
 		shell.Dir = t.TempDir()
