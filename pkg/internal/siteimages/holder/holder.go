@@ -367,15 +367,18 @@ func (h *Holder) Notes() []error {
 	if h.assignment == nil {
 		return nil
 	}
-	ready := 0
-	for _, img := range h.assignment.Images {
-		if h.attempts[img.Name].Ready {
+	ready, next := 0, "nothing for now: the node copies the others from its neighbours"
+	// Backwards, so that the most urgent image is the one that is named.
+	for _, img := range slices.Backward(h.assignment.Images) {
+		switch at := h.attempts[img.Name]; {
+		case at.Ready:
 			ready++
+		case at.Missing:
+			next = fmt.Sprintf("no neighbour has %s; if this lasts, check that the site can reach that image's registry", img.Name)
 		}
 	}
 	if all := len(h.assignment.Images); ready < all {
-		return []error{remedy.Wrap(fmt.Errorf("this node holds %d of its %d staged images", ready, all),
-			"nothing for now: the node copies the others from its neighbours")}
+		return []error{remedy.Wrap(fmt.Errorf("this node holds %d of its %d staged images", ready, all), next)}
 	}
 	return nil
 }
