@@ -378,7 +378,7 @@ func (h *Holder) Notes() []error {
 		}
 	}
 	if all := len(h.assignment.Images); ready < all {
-		return []error{remedy.Wrap(fmt.Errorf("this node holds %d of its %d staged images", ready, all), next)}
+		return []error{remedy.Wrap(fmt.Errorf("this node holds %d of its %d staged images", ready, all), "%s", next)}
 	}
 	return nil
 }
