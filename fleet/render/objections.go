@@ -111,7 +111,9 @@ func (w *work) refused(filled map[string]any, known []schema.Problem) (refused [
 	}
 	v := w.server.ask(filled)
 	for _, s := range v.problems {
-		about := func(p schema.Problem) bool { return within(p.Path, s.Path) || within(s.Path, p.Path) }
+		about := func(p schema.Problem) bool {
+			return within(p.Path, s.Path) || within(s.Path, p.Path) || p.Misspells(s.Path)
+		}
 		if !slices.ContainsFunc(known, about) {
 			refused = append(refused, schema.Problem(s))
 		}

@@ -1,5 +1,7 @@
 package schema
 
+import "slices"
+
 // As in pattern.go, the texts identify these problems.
 const (
 	noSuchKey    = "there is no such key"
@@ -17,3 +19,14 @@ func (p Problem) StopsApply() bool {
 	}
 	return p.Text == noSuchKey || p.Try == tryDuplicate
 }
+
+// Misspells reports whether the problem is an unknown key whose remedy suggests the key at path.
+func (p Problem) Misspells(path []string) bool {
+	last := len(path) - 1
+	if p.Text != noSuchKey || last < 0 || len(p.Path) != len(path) {
+		return false
+	}
+	return slices.Equal(p.Path[:last], path[:last]) && p.Try == trySpelling(path[last])
+}
+
+func trySpelling(key string) string { return "did you mean " + key + "?" }

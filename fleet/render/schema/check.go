@@ -192,7 +192,7 @@ func (c *checker) property(key string, v any, s *Schema) {
 		known := s.knownKeys()
 		try := "take it away; known are " + some(known)
 		if near := config.Nearest(key, known); near != "" {
-			try = "did you mean " + near + "?"
+			try = trySpelling(near)
 		}
 		c.add(try, noSuchKey)
 	}
