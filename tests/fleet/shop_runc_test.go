@@ -2,7 +2,6 @@ package fleet_test
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -61,13 +60,18 @@ func TestShopCountsPodsOnAnOlderRunc(t *testing.T) {
 		return nil
 	})
 
+	reboots := 0
 	out, err := s.updateHosts(func(n *lab.Node) {
+		reboots++
 		noError(t, n.Stop(t.Context()))
 		s.kill(n)
 		s.start(n)
 	})
 	noError(t, err)
-	expectMatch(t, out, regexp.QuoteMeta(fmt.Sprintf("3 nodes updated, %d rebooted", len(podsOn))))
+	expectMatch(t, out, "1 of 1 site updated")
+	if reboots != len(podsOn) {
+		t.Errorf("%d nodes rebooted, want the %d that ran pods", reboots, len(podsOn))
+	}
 	s.wantHostsSettled(3)
 	for _, n := range s.nodes {
 		if status := s.statusOf(n); strings.Contains(status, "runc") {
