@@ -34,9 +34,7 @@ func TestWhatAnotherHubSaysOfASite(t *testing.T) {
 	if n, err := other.DisconnectAll(t.Context(), func(hub string) bool { return hub == status(t, "other-a")["hub"] }); err != nil || n == 0 {
 		t.Fatalf("%d sites away, %v", n, err)
 	}
-	if phase := status(t, "other-a")["phase"]; phase != "Away" {
-		t.Fatalf("the phase is %v", phase)
-	}
+	// The phase need not be Away any more: the site's first report also makes the hub read the rows and repair them.
 	nudge(t, "other-a")
 	awaitPhase(t, "other-a", "Connected")
 
