@@ -164,10 +164,19 @@ func TestAnAppThatIsHaltedStaysWhereItRuns(t *testing.T) {
 	c.commit("new", lateApp("young", "good"))
 	first := c.release() + "-young"
 	awaitRollout(t, first, api.RolloutDone)
+	// Done means assigned to all. The hub knows that a shop runs the app only from that shop's report.
+	eventually(t, "all three shops report the app", func() string {
+		if totals := getRollout(t, first).Status.Totals; totals.Healthy != 3 {
+			return fmt.Sprintf("%+v", totals)
+		}
+		return ""
+	})
 	steer(t, first, map[string]any{"hold": true, "reason": "not for others yet"})
 	haltLate(t, c, "young", well, ill, off)
 	<-time.After(time.Second) // in which it would be taken back
-	off = open(t, off.id)
+	// A shop that remembers no release looks like a blank replacement, which gets only what is approved.
+	remembered := off.desired
+	off = open(t, off.id, func(s *shop) { s.desired = remembered })
 	off.runs("young", "worse")
 }
 
