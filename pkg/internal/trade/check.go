@@ -47,7 +47,8 @@ func (c Check) Try(ctx context.Context, address netip.Addr, roots *x509.CertPool
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	err := c.request(ctx, target.String(), net.JoinHostPort(address.String(), port), roots)
-	if errors.Is(err, context.DeadlineExceeded) {
+	// A server may answer when it sees the client hang up, and net/http can still deliver that late answer.
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		err = fmt.Errorf("no answer within %s", c.Timeout)
 	}
 	if failure := new(net.OpError); errors.As(err, &failure) {
