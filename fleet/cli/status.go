@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/hubapi/alertapi"
 	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/prose"
@@ -107,7 +108,10 @@ func unfinished(st hubapi.Status) []hubapi.Rollout {
 
 func rolloutLine(r hubapi.Rollout) string {
 	line := r.Name + ": " + r.State
-	if r.Message != "" {
+	halt, halted := statustext.ParseHalt(r.Message)
+	if halted && r.State == api.RolloutHalted {
+		line += " " + halt.Account()
+	} else if r.Message != "" {
 		line += ", " + afterState(r.Message)
 	}
 	if r.Apps != "" {

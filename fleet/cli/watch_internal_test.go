@@ -37,7 +37,7 @@ func TestWatchStatus(t *testing.T) {
 		}, nil, "r-2: 18 of 20 sites active, 1 with failures, assigned to 1 offline site"},
 		{"halted", []hubapi.Status{canaries, told(sites.Progress{Sites: 18, Active: 15, Failed: 3},
 			hubapi.Rollout{Name: "r-2", State: api.RolloutDone}, hubapi.Rollout{Name: "r-2-pos", State: api.RolloutHalted, Message: "halted in wave 2", Left: 2})},
-			term.ErrProblems, "r-2: 15 of 18 sites active, 3 with failures; r-2-pos: Halted, halted in wave 2"},
+			term.ErrProblems, "r-2: 15 of 18 sites active, 3 with failures; r-2-pos: Halted in wave 2"},
 		{"another release meanwhile", another, nil, "r-3: 0 of 0 sites active, 0 with failures"},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -155,7 +155,7 @@ func TestShopRegions(t *testing.T) {
 	t.Log("A bad release stops in east, and west never gets it.")
 	bad := push("v-bad", "UNHEALTHY", "20s")
 	t.Log(parent.awaitRollout(bad, api.RolloutHalted).Status.Message)
-	parent.awaitOutput(`(?s)Halted, halted in region east.*shop-east: .*rolled back`, "fleet", "status")
+	parent.awaitOutput(`(?s)Halted in region east.*shop-east: .*rolled back`, "fleet", "status")
 	west.region.expectOutput(true, "not found", "kubectl", "get", "release", bad)
 	parent.expectOutput(false, `^1$`, at(west, "get", "deploy/till", "-o", "jsonpath={.metadata.generation}")...)
 	for _, s := range shops {
