@@ -98,7 +98,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
-	own.AdmissionControl = admission.NewChainHandler(ownNode{s.cfg.IsOut, secrets}, own.AdmissionControl)
+	own.AdmissionControl = admission.NewChainHandler(ownNode{s.cfg.IsOut, secrets}, spareSuccessor{secrets.Nodes()}, own.AdmissionControl)
 	outer := config.Aggregator.GenericConfig // all requests come in by the aggregator
 	if wrap := s.cfg.WrapAudit; wrap != nil {
 		outer.AuditBackend, outer.AuditPolicyRuleEvaluator = wrap(opts.Audit.PolicyFile, outer.AuditBackend, outer.AuditPolicyRuleEvaluator)

@@ -125,6 +125,7 @@ func (s *site) agent(t *testing.T, node string) kubernetes.Interface {
 // A stolen agent must not change other nodes, their volumes, or what the site's names lead to.
 func TestAnAgentChangesItsOwnNodeAlone(t *testing.T) {
 	s := startSite(t)
+	t.Run("taint eviction", s.checkTaintEviction)
 	ctx := t.Context()
 	for _, node := range []string{"n1", "a1"} {
 		_, err := s.admin.CoreV1().Nodes().Create(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}, metav1.CreateOptions{})
