@@ -1,0 +1,113 @@
+package kubelet
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/time/rate"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/cache"
+	"k8s.io/client-go/tools/record"
+	"k8s.io/klog/v2"
+	upstream "k8s.io/kubernetes/pkg/kubelet"
+	"k8s.io/kubernetes/pkg/kubelet/events"
+)
+
+const (
+	// earlyProbesFor ends the extra probes of a pod that stays unready.
+	earlyProbesFor = time.Minute
+	// earlyProbesPerSecond bounds the cost for the whole node, since an exec probe starts several processes.
+	earlyProbesPerSecond = 6
+	// sameFailureEvery is the default period of a probe.
+	sameFailureEvery = 10 * time.Second
+)
+
+// probeEarly repeats a failing readiness probe every second. After a failover, a database and then its clients would
+// each wait for their next period, while the shop is closed.
+//
+// The kubelet probes every unready container whenever it syncs the pod, and asks once a second which pods to sync.
+func probeEarly(deps *upstream.Dependencies) {
+	deps.Options = append(deps.Options, func(kl *upstream.Kubelet) { kl.AddPodSyncLoopHandler(newEarlyProbes()) })
+	if deps.Recorder != nil {
+		deps.Recorder = probeRecorder{deps.Recorder, cache.NewExpiring()}
+	}
+}
+
+type earlyProbes struct{ budget *rate.Limiter }
+
+func newEarlyProbes() earlyProbes {
+	return earlyProbes{rate.NewLimiter(earlyProbesPerSecond, earlyProbesPerSecond)}
+}
+
+// ShouldSync is called for the pods in a map's order, so no pod always finds the budget spent.
+func (e earlyProbes) ShouldSync(pod *corev1.Pod) bool {
+	return awaitsReadiness(pod, time.Now()) && e.budget.Allow()
+}
+
+// awaitsReadiness reports whether only readiness probes keep the pod unready, and have done so for a short time.
+func awaitsReadiness(pod *corev1.Pod, now time.Time) bool {
+	if pod.DeletionTimestamp != nil {
+		return false
+	}
+	var since time.Time
+	for _, c := range pod.Status.Conditions {
+		if c.Type == corev1.ContainersReady {
+			since = c.LastTransitionTime.Time
+		}
+	}
+	due := false
+	for _, status := range pod.Status.ContainerStatuses {
+		if status.Ready {
+			continue
+		}
+		i := slices.IndexFunc(pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == status.Name })
+		if i < 0 || status.State.Running == nil || status.Started == nil || !*status.Started {
+			return false
+		}
+		probe := pod.Spec.Containers[i].ReadinessProbe
+		// With a threshold, the owner asks for a time of good answers, which more probes would shorten.
+		if probe == nil || probe.SuccessThreshold > 1 {
+			return false
+		}
+		first := status.State.Running.StartedAt.Add(time.Duration(probe.InitialDelaySeconds) * time.Second)
+		if first.After(since) {
+			since = first
+		}
+		due = due || probe.PeriodSeconds > 1
+	}
+	return due && !now.Before(since) && now.Sub(since) < earlyProbesFor
+}
+
+// probeRecorder drops quick repeats of a readiness failure. client-go passes only 25 warnings about a pod and then one
+// in five minutes, so the extra probes would hide the pod's later warnings.
+type probeRecorder struct {
+	record.EventRecorderLogger
+	recent *cache.Expiring
+}
+
+type probeFailure struct {
+	container corev1.ObjectReference
+	message   string
+}
+
+func (r probeRecorder) WithLogger(logger klog.Logger) record.EventRecorderLogger {
+	return probeRecorder{r.EventRecorderLogger.WithLogger(logger), r.recent}
+}
+
+func (r probeRecorder) Eventf(object runtime.Object, kind, reason, format string, args ...any) {
+	ref, isRef := object.(*corev1.ObjectReference)
+	if isRef && reason == events.ContainerUnhealthy {
+		failure := probeFailure{corev1.ObjectReference{UID: ref.UID, FieldPath: ref.FieldPath}, fmt.Sprintf(format, args...)}
+		_, repeated := r.recent.Get(failure)
+		if repeated {
+			return
+		}
+		if strings.HasPrefix(failure.message, "Readiness") {
+			r.recent.Set(failure, nil, sameFailureEvery-time.Second) // a probe at the default period may come early
+		}
+	}
+	r.EventRecorderLogger.Eventf(object, kind, reason, format, args...)
+}
