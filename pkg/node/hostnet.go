@@ -18,7 +18,7 @@ func (n *Node) addHostNetwork(g *run.Group, unpacked *run.Handle) {
 	}
 	cfg.Tables[hostnet.NetworksTable] = hostnet.Table{
 		Name: hostnet.Inet(networks.TableName), Chain: "forward", Component: n.networks.Name(),
-		Wanted: n.networks.Enforces, Rewrite: n.networks.Rewrite,
+		Wanted: n.networks.Enforces, Rewrite: n.networks.Rewrite, Changed: n.networks.TableChanged,
 	}
 	cfg.Firewall, cfg.Needs = health.Firewall(n.cfg, n.addr), hostnet.SiteNeeds(n.informers.Core().V1())
 	cfg.Pods = hostnet.Pods{AddressDir: n.paths.CNIAddresses, PluginDir: n.bundle.Paths().CNI, RuntimeSocket: ContainerdSocket}

@@ -51,7 +51,8 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 		PodCIDRs: []netip.Prefix{n.cfg.ClusterCIDR}, ServiceCIDRs: []netip.Prefix{n.cfg.ServiceCIDR}, Log: n.log,
 	})
 	n.hostnet.Tables[hostnet.MasqueradeTable] = hostnet.Table{
-		Name: hostnet.Inet(masquerade.TableName), Chain: "postrouting", Component: nat.Name(), Rewrite: nat.Rewrite,
+		Name: hostnet.Inet(masquerade.TableName), Chain: "postrouting", Component: nat.Name(),
+		Rewrite: nat.Rewrite, Changed: nat.TableChanged,
 	}
 	g.Add(nat, run.Needs(unpacked), run.Restartable())
 	if policySocket != "" {
@@ -62,7 +63,7 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 		n.endpoints.OnAddresses(policies.AddressesChanged)
 		n.hostnet.Tables[hostnet.PolicyTable] = hostnet.Table{
 			Name: hostnet.Inet(policy.TableName), Chain: "forward", Component: policies.Name(),
-			Wanted: policies.Enforces, Rewrite: policies.Rewrite,
+			Wanted: policies.Enforces, Rewrite: policies.Rewrite, Changed: policies.TableChanged,
 		}
 		g.Add(policies, run.Needs(site, unpacked), run.Restartable())
 	} else {

@@ -31,6 +31,7 @@ func (n *Node) addOverlay(g *run.Group, site, addressed *run.Handle) {
 		}, n.log)
 		flannel.ReportRoutes(n.hostnet.Ledger.Reporter(hostnet.NodeRoutes))
 		n.hostnet.Links[hostnet.VXLAN] = flannel.RepairTunnel
+		n.hostnet.LinksChanged = flannel.LinksChanged
 		g.Add(flannel, run.Needs(site, addressed), run.Restartable())
 		return
 	}

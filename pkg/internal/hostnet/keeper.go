@@ -38,6 +38,8 @@ type Config struct {
 	Ready func(component string) bool
 	// Links repair what a component has set up once. They run after each change of links, addresses or routes.
 	Links map[ID]func() (repaired []string, fault error)
+	// LinksChanged is told of each such change at once, and must not wait. It may be nil.
+	LinksChanged func()
 	// FurtherAddresses returns the node's addresses in further networks.
 	FurtherAddresses func() []netip.Addr
 	// VirtualIPs returns the addresses that this node holds, and since when.

@@ -39,6 +39,9 @@ func (k *Keeper) watchLinks(ctx context.Context, g *errgroup.Group) error {
 			}
 			k.linkChanges.Add(1)
 			k.notify(onLinks)
+			if k.cfg.LinksChanged != nil {
+				k.cfg.LinksChanged()
+			}
 		}
 	})
 	return nil

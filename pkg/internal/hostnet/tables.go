@@ -26,6 +26,9 @@ type Table struct {
 	Component string
 	Wanted    func() bool // nil means always
 	Rewrite   func()      // asks the component to write all of the table, and does not wait
+	// Changed is told of every commit that looks like atoll's own, since a person may run the bundled nft too. The
+	// component then compares the table with its rules. Changed may be nil, and must not wait.
+	Changed func()
 }
 
 // IP names a table of family ip.
@@ -123,6 +126,7 @@ type tableKeeper struct {
 	rules  *ruleset.Conn
 	writes func(ruleset.Table) writes
 
+	watched bool   // false until the first check, before which commits may have been missed
 	written bool   // kube-proxy is ready before its first write
 	damage  string // empty while the table is sound
 	rebuild bool   // a rewrite would leave a foreign chain, policy or type in place
@@ -131,6 +135,10 @@ type tableKeeper struct {
 
 func (t *tableKeeper) repair(ctx context.Context) ([]string, error) {
 	w := t.writes(t.Name)
+	if t.Changed != nil && (w.own || !t.watched) {
+		t.Changed()
+	}
+	t.watched = true
 	if w.foreign != 0 {
 		t.damage, t.asked = "changed by "+w.program, time.Time{}
 		t.rebuild = t.rebuild || w.foreign == ruleset.Structure

@@ -51,6 +51,7 @@ type Masquerade struct {
 	log     *slog.Logger
 	rules   []string
 	rewrite chan struct{}
+	changes loop.Gate
 }
 
 // New makes a Masquerade. It runs nothing.
@@ -101,7 +102,9 @@ func (m *Masquerade) Run(ctx context.Context, ready func()) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			m.check(ctx, nft)
+			if m.changes.Due() {
+				m.check(ctx, nft)
+			}
 		case <-m.rewrite:
 			if err := m.write(ctx, nft); err != nil && ctx.Err() == nil {
 				m.log.Warn("masquerading rules cannot be written", "err", err)
@@ -112,6 +115,9 @@ func (m *Masquerade) Run(ctx context.Context, ready func()) error {
 
 // Rewrite makes Run write the rules again. It does not wait.
 func (m *Masquerade) Rewrite() { loop.Wake(m.rewrite) }
+
+// TableChanged reports a commit to the table. After the first call, Run checks the rules only after such a report.
+func (m *Masquerade) TableChanged() { m.changes.Signal() }
 
 // check writes the rules again if they are not as they should be.
 func (m *Masquerade) check(ctx context.Context, nft knftables.Interface) {

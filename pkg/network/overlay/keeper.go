@@ -14,8 +14,11 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// lookEvery is how often the routes are looked at.
+// lookEvery is how often the routes are looked at while something changes or is wrong.
 const lookEvery = 500 * time.Millisecond
+
+// quietEvery applies otherwise, for the tunnel's neighbour and FDB entries, whose changes nobody reports.
+const quietEvery = 5 * time.Second
 
 // claimEvery bounds how often this node writes again where it is, when another machine of its name does the same.
 const claimEvery = 5 * time.Second
@@ -32,6 +35,8 @@ type keeper struct {
 	log     *slog.Logger
 	report  func(repaired []string, fault error) // may be nil
 	routed  map[ip.IP4Net]bool                   // whether a route that has existed is there now
+	changed <-chan struct{}                      // signalled by Overlay.LinksChanged
+	faulty  bool                                 // the last look has not found every route sound
 
 	attrs   *lease.LeaseAttrs // what flannel says of this node
 	pods    ip.IP4Net         // of this node
@@ -72,6 +77,13 @@ func (k *keeper) WatchLeases(ctx context.Context, out chan []lease.LeaseWatchRes
 	k.routed = map[ip.IP4Net]bool{}
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
+	quiet := false
+	hurry := func() {
+		if quiet { // a reset at every change could put off the look for ever
+			tick.Reset(lookEvery)
+		}
+		quiet = false
+	}
 	for {
 		var news []lease.LeaseWatchResult
 		select {
@@ -79,6 +91,9 @@ func (k *keeper) WatchLeases(ctx context.Context, out chan []lease.LeaseWatchRes
 			return nil
 		case news = <-in:
 			k.note(nodes, news)
+			hurry()
+		case <-k.changed:
+			hurry()
 		case <-tick.C:
 			if now, err := netlink.LinkByName(k.link.Name); errors.As(err, new(netlink.LinkNotFoundError)) || (err == nil && now.Attrs().Index != k.link.Index) {
 				k.gone(fmt.Errorf("the network card %s was taken away", k.link.Name))
@@ -88,6 +103,12 @@ func (k *keeper) WatchLeases(ctx context.Context, out chan []lease.LeaseWatchRes
 			if lost := k.lost(nodes); len(lost) > 0 {
 				k.log.Debug("routes to other nodes were gone, and are written again", "nodes", len(lost))
 				news = []lease.LeaseWatchResult{{Events: lost}}
+			}
+			quiet = !k.faulty && !k.doubted
+			if quiet {
+				tick.Reset(quietEvery)
+			} else {
+				tick.Reset(lookEvery)
 			}
 		}
 		if len(news) == 0 {
@@ -128,6 +149,7 @@ func (k *keeper) lost(nodes map[ip.IP4Net]lease.Lease) (events []lease.Event) {
 		}
 		return true
 	})
+	k.faulty = err != nil
 	if err != nil { // such as routes that changed meanwhile: the next look tells
 		return nil
 	}
@@ -152,6 +174,7 @@ func (k *keeper) lost(nodes map[ip.IP4Net]lease.Lease) (events []lease.Event) {
 			repaired = append(repaired, "the route to "+pods.String())
 		}
 		if !sound {
+			k.faulty = true
 			fault = fmt.Errorf("the route to %s on the node at %s is missing", pods, node.Attrs.PublicIP)
 			events = append(events, lease.Event{Type: lease.EventAdded, Lease: node})
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/flannel-io/flannel/pkg/ipmatch"
 	subnetkube "github.com/flannel-io/flannel/pkg/subnet/kube"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/remedy"
 )
@@ -41,7 +42,9 @@ type Config struct {
 }
 
 // New returns the component. It is ready when this node's routes can be set up.
-func New(cfg Config, log *slog.Logger) *Overlay { return &Overlay{cfg: cfg, log: log} }
+func New(cfg Config, log *slog.Logger) *Overlay {
+	return &Overlay{cfg: cfg, log: log, changed: make(chan struct{}, 1)}
+}
 
 // Overlay is the node's part of the network between nodes.
 type Overlay struct {
@@ -50,7 +53,13 @@ type Overlay struct {
 
 	report *func(repaired []string, fault error) // a pointer keeps the type comparable
 	tunnel atomic.Pointer[tunnel]
+
+	changed chan struct{}
 }
+
+// LinksChanged reports a change of the host's links or routes, and does not wait. Without such reports, a lost route is
+// restored within five seconds.
+func (o *Overlay) LinksChanged() { loop.Wake(o.changed) }
 
 // Name implements run.Component.
 func (*Overlay) Name() string { return "overlay" }
@@ -90,7 +99,7 @@ func (o *Overlay) Run(ctx context.Context, ready func()) error {
 	if err != nil {
 		return remedy.Wrap(fmt.Errorf("find the interface for traffic between nodes: %w", err), "set --flannel-iface or --node-ip")
 	}
-	kept := &keeper{Manager: manager, backend: o.cfg.Backend, link: *iface.Iface, gone: cancel, log: o.log}
+	kept := &keeper{Manager: manager, backend: o.cfg.Backend, link: *iface.Iface, gone: cancel, log: o.log, changed: o.changed}
 	if o.report != nil {
 		kept.report = *o.report
 		defer kept.report(nil, nil)

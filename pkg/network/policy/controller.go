@@ -71,6 +71,7 @@ type Controller struct {
 	urgent chan struct{} // and somebody waits for it
 
 	rewrite, enforces atomic.Bool
+	changes           loop.Gate
 
 	mu       sync.Mutex
 	attached map[PodKey]attachment
@@ -185,7 +186,7 @@ func (c *Controller) loop(ctx context.Context, table *Table) {
 			}
 			continue
 		case <-check.C:
-			if c.intact(ctx, table) {
+			if !c.changes.Due() || c.intact(ctx, table) {
 				continue
 			}
 		case <-again.C:
@@ -208,6 +209,9 @@ func (c *Controller) loop(ctx context.Context, table *Table) {
 		tidy.Reset(2 * linger)
 	}
 }
+
+// TableChanged reports a commit to the table. After the first call, Run checks the rules only after such a report.
+func (c *Controller) TableChanged() { c.changes.Signal() }
 
 // gather waits a moment so that a burst of events costs one round. It returns false when ctx ended.
 func (c *Controller) gather(ctx context.Context) bool {

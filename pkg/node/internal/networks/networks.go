@@ -64,6 +64,7 @@ type Filter struct {
 	changed   chan struct{}
 
 	rewrite, enforces atomic.Bool
+	changes           loop.Gate
 
 	mu       sync.Mutex
 	attached []attachment
@@ -121,23 +122,28 @@ func (f *Filter) Run(ctx context.Context, ready func()) error {
 	})
 	tick := time.NewTicker(reconcileEvery)
 	defer tick.Stop()
-	var verified time.Time
+	verified := time.Now()
 	var last mode
+	verify := true
 	for {
 		if f.rewrite.Swap(false) {
-			f.table.written, verified = "damaged", time.Time{}
+			f.table.written, verify = "damaged", true
 		}
 		spec := f.cfg.Settings().Accepted.Spec
-		now, verify := f.modeOf(spec), time.Since(verified) >= verifyEvery
+		now := f.modeOf(spec)
+		// Without further networks nothing else notices a new LAN interface, so the reconcile runs in any case.
+		periodic := time.Since(verified) >= verifyEvery
+		verify = verify || (periodic && f.changes.Due())
 		if now.networks {
 			watch()
 		}
-		if now.networks || now != last || verify || len(f.Problems()) > 0 {
+		if now.networks || now != last || verify || periodic || len(f.Problems()) > 0 {
 			if err := f.reconcile(ctx, spec.Networks, now, verify); err != nil { // as when a pod's link appears meanwhile
 				f.cfg.Log.Debug("networks not reconciled", "err", err)
 			} else {
 				loop.Wake(relabel)
-				if last = now; verify {
+				last, verify = now, false
+				if periodic {
 					verified = time.Now()
 				}
 			}
@@ -154,6 +160,9 @@ func (f *Filter) Rewrite() {
 	f.rewrite.Store(true)
 	loop.Wake(f.changed)
 }
+
+// TableChanged reports a commit to the table. After the first call, Run verifies the rules only after such a report.
+func (f *Filter) TableChanged() { f.changes.Signal() }
 
 // Enforces reports whether the table should exist.
 func (f *Filter) Enforces() bool { return f.enforces.Load() }
