@@ -27,7 +27,8 @@ const (
 	// milliseconds.
 	busySlack = 50 * time.Microsecond
 
-	slackEvery = time.Second
+	slackEvery   = time.Second
+	slackRefresh = 10 // rounds
 	// Shares of one core: below the first for idleLooks looks a process is idle, above the second it is busy.
 	idleShare, busyShare = 0.15, 0.25
 	idleLooks            = 5
@@ -56,6 +57,8 @@ func letWait(ctx context.Context, log *slog.Logger, cpuTime func() time.Duration
 	var s slack
 	used, at := cpuTime(), time.Now()
 	said := false
+	var set time.Duration
+	rounds := 0
 	for {
 		select {
 		case <-ctx.Done():
@@ -65,7 +68,12 @@ func letWait(ctx context.Context, log *slog.Logger, cpuTime func() time.Duration
 		now, cpu := time.Now(), cpuTime()
 		want := s.look(float64(cpu-used) / float64(now.Sub(at)))
 		used, at = cpu, now
-		// Every time, as threads come and go.
+		// Reading every thread's setting is too costly for each round, but threads come and go.
+		rounds++
+		if want == set && rounds%slackRefresh != 0 {
+			continue
+		}
+		set = want
 		if err := setSlack(want); err != nil && !said {
 			log.Debug("timers keep their times", "err", err)
 			said = true

@@ -14,6 +14,14 @@ type Credentials struct {
 	caPEM, certPEM, keyPEM    []byte
 	caFile, certFile, keyFile string
 	serverName                string
+	uncompressed              bool
+}
+
+// forComponent turns off compression. The API server would compress each event of every informer's watch separately,
+// which costs more than it saves on loopback or a LAN.
+func (c Credentials) forComponent() Credentials {
+	c.uncompressed = true
+	return c
 }
 
 // ServerName returns c with a name that the server's certificate must have, whatever the address in the URL is. Every API server of a
@@ -51,7 +59,7 @@ func EmbedFiles(ca, leaf string) (Credentials, error) {
 // WriteNodeKubeconfigs writes the kubeconfigs that every node has, for an agent that reaches the API at server (a URL).
 func WriteNodeKubeconfigs(dataDir, server string) error {
 	for _, k := range PathsIn(dataDir).NodeKubeconfigs() {
-		text := Kubeconfig(server, k.User, FilesOf(k.CA, k.Leaf).ServerName("kubernetes"))
+		text := Kubeconfig(server, k.User, FilesOf(k.CA, k.Leaf).ServerName("kubernetes").forComponent())
 		if err := writeFile(k.File, text, 0o600); err != nil {
 			return err
 		}
@@ -77,6 +85,9 @@ func Kubeconfig(server, user string, c Credentials) []byte {
 	fmt.Fprintf(&b, "clusters:\n- name: default\n  cluster:\n    server: %s\n", quote(server))
 	if c.serverName != "" {
 		fmt.Fprintf(&b, "    tls-server-name: %s\n", quote(c.serverName))
+	}
+	if c.uncompressed {
+		fmt.Fprintf(&b, "    disable-compression: true\n")
 	}
 	entry("certificate-authority", c.caFile, c.caPEM)
 	fmt.Fprintf(&b, "users:\n- name: %s\n  user:\n", quote(user))

@@ -211,7 +211,8 @@ func writeDerived(p Paths, s Subject, authorities map[string]*authority, log *sl
 		func() error { _, err := EnsureNodePassword(p.DataDir, log); return err },
 	}
 	for _, k := range p.serverKubeconfigs() {
-		jobs = append(jobs, func() error { return writeFile(k.File, Kubeconfig(server, k.User, FilesOf(k.CA, k.Leaf)), 0o600) })
+		text := Kubeconfig(server, k.User, FilesOf(k.CA, k.Leaf).forComponent())
+		jobs = append(jobs, func() error { return writeFile(k.File, text, 0o600) })
 	}
 	return parallel(jobs)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"k8s.io/apimachinery/pkg/util/validation"
 
@@ -53,8 +54,11 @@ type Defaults struct {
 	Via  string
 }
 
+const maxUserName = 128
+
 var (
-	userName    = regexp.MustCompile(`\A[\pL\pN_][\pL\pN_.@\\$-]{0,127}\z`)
+	// A counted repeat would copy Unicode's tables for each position, and take 4 MiB in every process.
+	userName    = regexp.MustCompile(`\A[\pL\pN_][\pL\pN_.@\\$-]*\z`)
 	fingerprint = regexp.MustCompile(`\bSHA256:[A-Za-z0-9+/]{43}(?:$|[= ])`)
 	numeric     = regexp.MustCompile(`\A[0-9.]+\z`)
 	// reservedFlags would override what the installation sets.
@@ -106,7 +110,7 @@ func (r row) machine(defaults Defaults) Machine {
 	if strings.Contains(r.get(colPassword), "\n") {
 		r.fail(colPassword, "contains a line break", "look for a quote that is not closed")
 	}
-	if !userName.MatchString(m.User) {
+	if !userName.MatchString(m.User) || utf8.RuneCountInString(m.User) > maxUserName {
 		r.fail(colUser, "is not a user name", "name root, or a user who may run sudo")
 	}
 	if m.Node != "" && !validName(m.Node) {
