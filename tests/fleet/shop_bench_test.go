@@ -41,16 +41,19 @@ func TestShopBenchmark(t *testing.T) {
 	}
 	var deaths []string
 	var cases []sickCase
+	busiest := false
 	for fault := range strings.SplitSeq(faults, ",") {
 		named := sickCasesNamed(fault)
 		switch {
 		case benchmarks[fault] != nil:
 			deaths = append(deaths, fault)
+		case fault == "busiest":
+			busiest = true
 		case len(named) > 0:
 			cases = append(cases, named...)
 		default:
-			t.Fatalf("ATOLL_BENCH_SHOP has %q; use node, leader, power, loss, sick, or a case of TestShopSickServer such as "+
-				"disk-hang/db, separated by commas", fault)
+			t.Fatalf("ATOLL_BENCH_SHOP has %q; use node, leader, power, loss, busiest, sick, or a case of "+
+				"TestShopSickServer such as disk-hang/db, separated by commas", fault)
 		}
 	}
 	if len(deaths) > 0 {
@@ -60,6 +63,12 @@ func TestShopBenchmark(t *testing.T) {
 				benchmarks[fault](s)
 				s.wantAllSales()
 			}
+		})
+	}
+	if busiest {
+		t.Run("busiest", func(t *testing.T) {
+			b := openBusyShop(t)
+			b.benchmark("a follower with six databases dies", rounds, b.killBusiestNode)
 		})
 	}
 	if len(cases) > 0 {
@@ -165,6 +174,17 @@ func (l *timeline) addRecovery(db *lab.Node) {
 	}
 	l.logf("no sales for %v", outages)
 	l.add("**sales resume**", outages[len(outages)-1].to)
+	l.log()
+}
+
+func (l *timeline) addFirstAndLast(name string, times []time.Time) {
+	slices.SortFunc(times, time.Time.Compare)
+	l.add("the first "+name, times...)
+	slices.Reverse(times)
+	l.add("the last "+name, times...)
+}
+
+func (l *timeline) log() {
 	for _, m := range l.milestones {
 		l.t.Logf("%6.1f s  %s", m.seconds, m.name)
 	}

@@ -48,6 +48,12 @@ func newLayer(file string, data []byte) (layer, error) {
 	return layer{content.NewDescriptorFromBytes(ocispec.MediaTypeImageLayerGzip, blob.Bytes()), plain.Digest(), blob.Bytes()}, err
 }
 
+func randomLayer() (layer, error) {
+	data := make([]byte, appLayerBytes)
+	_, _ = rand.Read(data) // never fails
+	return newLayer("data", data)
+}
+
 // buildImages returns the layers of each app: a shared one with the server, and one of random data.
 func buildImages(server string) (map[string][]layer, error) {
 	binary, err := os.ReadFile(server)
@@ -58,10 +64,9 @@ func buildImages(server string) (map[string][]layer, error) {
 	if err != nil {
 		return nil, err
 	}
-	images, data := map[string][]layer{}, make([]byte, appLayerBytes)
+	images := map[string][]layer{}
 	for name := range allApps().apps {
-		_, _ = rand.Read(data) // never fails
-		own, err := newLayer("data", data)
+		own, err := randomLayer()
 		if err != nil {
 			return nil, err
 		}
@@ -72,7 +77,7 @@ func buildImages(server string) (map[string][]layer, error) {
 
 func (h *hub) registry() string { return strings.TrimPrefix(h.URL, "https://") }
 
-func (h *hub) pushImages(ctx context.Context, images map[string][]layer) error {
+func (h *hub) pushImages(ctx context.Context, images map[string][]layer, tag string) error {
 	ca, err := os.ReadFile(h.CAFile())
 	if err != nil {
 		return err
@@ -88,7 +93,7 @@ func (h *hub) pushImages(ctx context.Context, images map[string][]layer) error {
 			return err
 		}
 		repository.Client = &auth.Client{Client: web, Credential: login, Cache: auth.NewCache()}
-		err = pushImage(ctx, repository, layers)
+		err = pushImage(ctx, repository, layers, tag)
 		if err != nil {
 			return fmt.Errorf("push image %s: %w", name, err)
 		}
@@ -96,7 +101,7 @@ func (h *hub) pushImages(ctx context.Context, images map[string][]layer) error {
 	return nil
 }
 
-func pushImage(ctx context.Context, to *remote.Repository, layers []layer) error {
+func pushImage(ctx context.Context, to *remote.Repository, layers []layer, tag string) error {
 	image := ocispec.Image{
 		Platform: ocispec.Platform{OS: "linux", Architecture: runtime.GOARCH},
 		Config:   ocispec.ImageConfig{Entrypoint: []string{"/hello"}}, RootFS: ocispec.RootFS{Type: "layers"},
@@ -122,7 +127,7 @@ func pushImage(ctx context.Context, to *remote.Repository, layers []layer) error
 	if err != nil {
 		return err
 	}
-	return to.Tag(ctx, manifest, firstVersion)
+	return to.Tag(ctx, manifest, tag)
 }
 
 // allowPulls lets the kubelet of a node that is not enrolled pull from the hub's registry.

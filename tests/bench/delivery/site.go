@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
@@ -22,6 +24,7 @@ const (
 	deployments kind = "/apis/apps/v1/namespaces/default/deployments"
 	services    kind = "/api/v1/namespaces/default/services"
 	configMaps  kind = "/api/v1/namespaces/default/configmaps"
+	pods        kind = "/api/v1/namespaces/default/pods"
 )
 
 // lineRules make a site's router count the packets to and from the hub's port.
@@ -94,24 +97,41 @@ func (s *site) request(ctx context.Context, method, path, patch string) (io.Read
 	return answer.Body, nil
 }
 
+// watched is a Deployment, a pod or another object in a watch event.
+type watched struct {
+	Kind     string
+	Metadata struct {
+		Name   string
+		Labels struct{ App string }
+	}
+	Spec   json.RawMessage
+	Status struct {
+		ReadyReplicas int
+		Conditions    []condition
+	}
+}
+
+type condition struct{ Type, Status string }
+
+// starting reports whether a Deployment or a pod is not ready yet.
+func (o watched) starting() bool {
+	if o.Kind == "Pod" {
+		return !slices.Contains(o.Status.Conditions, condition{"Ready", "True"})
+	}
+	return o.Kind == "Deployment" && o.Status.ReadyReplicas == 0
+}
+
 // awaitChange reads a watch of one kind until it has shown the change of every app.
 func awaitChange(watch io.Reader, c change) error {
 	missing := maps.Clone(c.apps)
 	for events := json.NewDecoder(watch); len(missing) > 0; {
-		var event struct {
-			Object struct {
-				Metadata struct{ Name string }
-				Spec     json.RawMessage
-				Kind     string
-				Status   struct{ ReadyReplicas int }
-			}
-		}
+		var event struct{ Object watched }
 		if err := events.Decode(&event); err != nil {
 			return fmt.Errorf("wait for %d more objects: %w", len(missing), err)
 		}
-		starting := c.ready && event.Object.Kind == "Deployment" && event.Object.Status.ReadyReplicas == 0
-		if !starting && strings.Contains(string(event.Object.Spec), c.text) {
-			delete(missing, event.Object.Metadata.Name)
+		o := event.Object
+		if (!c.ready || !o.starting()) && strings.Contains(string(o.Spec), c.text) {
+			delete(missing, cmp.Or(o.Metadata.Labels.App, o.Metadata.Name))
 		}
 	}
 	return nil

@@ -45,9 +45,9 @@ func podsTable(subjects []*podsSubject, c gauge.Conditions) string {
 	var t strings.Builder
 	fmt.Fprintf(&t, "Measured on %s: %s, %s. Machine load: %s. Median of %d (min to max).\n\n",
 		checkout.Name(c.Commit), time.Now().UTC().Format(time.DateOnly), gauge.Machine(), c, len(subjects[0].seconds))
-	fmt.Fprintf(&t, "| | %d new apps: push to all pods ready, s |\n|---|---|\n", apps)
+	fmt.Fprintf(&t, "| | %d new apps: push to all pods ready, s | One changed image: push to its pod ready, s |\n|---|---|---|\n", apps)
 	for _, s := range subjects {
-		fmt.Fprintf(&t, "| %s | %s |\n", s.name, spread(s.seconds, 1))
+		fmt.Fprintf(&t, "| %s | %s | %s |\n", s.name, spread(s.seconds, 1), spread(s.bumps, 2))
 	}
 	return t.String()
 }

@@ -24,6 +24,7 @@ type settings struct {
 	profiles, released         string
 	sites, apps, rounds, kills int
 	memoryMiB                  int64
+	cut                        time.Duration
 	idle, variables, pause     bool
 	seed                       bool
 	identities                 string // the directory in which seed has left them
@@ -52,6 +53,7 @@ func main() {
 	flag.IntVar(&s.apps, "apps", 30, "apps of the fleet")
 	flag.IntVar(&s.rounds, "rounds", 3, "how often an image is changed")
 	flag.IntVar(&s.kills, "kills", 3, "how often the hub is killed")
+	flag.DurationVar(&s.cut, "cut", 0, "cut all uplinks for so long, and time a release from their return")
 	flag.Int64Var(&s.memoryMiB, "memory", 1024, "MiB above which the kernel kills the hub; replicas share so much for each")
 	flag.BoolVar(&s.idle, "idle", true, "count the bytes of idle sites, which takes half an hour")
 	flag.IntVar(&s.replicas, "replicas", 0, "hub replicas on PostgreSQL; 0 is one hub on SQLite")
@@ -153,7 +155,7 @@ func measureFleet(ctx context.Context, s settings, t *table) (err error) {
 }
 
 func (b *bench) measure(ctx context.Context) error {
-	steps := []func(context.Context) error{b.enrol, b.firstPush, b.bumps, b.rotateSecret, b.list, b.storms, b.rest, b.sizes}
+	steps := []func(context.Context) error{b.enrol, b.firstPush, b.bumps, b.rotateSecret, b.list, b.storms, b.cutUplinks, b.rest, b.sizes}
 	if b.released != "" && b.replicas > 0 {
 		steps = append(steps, b.handOver, b.bumps, b.rotateSecret, b.list)
 	}

@@ -47,6 +47,7 @@ func (b *bench) enrol(ctx context.Context) error {
 // cost is that of a release; times are in seconds from the beginning of its push.
 type cost struct {
 	push, active, cpu, simCPU float64
+	last                      float64 // until the last site has activated; active is for 99 %
 	firstCPU, postgresCPU     float64 // with replicas; cpu is that of all
 	logMB, transactions       float64 // of PostgreSQL
 	traffic
@@ -60,7 +61,12 @@ func (b *bench) cpuSeconds() (sum float64) {
 }
 
 // release pushes what is in the working copy, and waits until all sites run it.
-func (b *bench) release(ctx context.Context) (c cost, err error) {
+func (b *bench) release(ctx context.Context) (cost, error) {
+	return b.releaseAfter(ctx, func() error { return nil })
+}
+
+// releaseAfter is release with a step that comes just before the push, and counts towards its time.
+func (b *bench) releaseAfter(ctx context.Context, step func() error) (c cost, err error) {
 	b.releases++
 	name := fmt.Sprintf("r-%06d", b.releases)
 	_, err = takeTraffic(ctx, b.sites)
@@ -75,6 +81,10 @@ func (b *bench) release(ctx context.Context) (c cost, err error) {
 	defer func() { err = errors.Join(err, stop()) }()
 	cpu, simCPU, firstCPU, postgresCPU := b.cpuSeconds(), b.sim.cpuSeconds(), b.hub.cpuSeconds(), b.postgres.cpuSeconds()
 	began := time.Now()
+	err = step()
+	if err != nil {
+		return c, err
+	}
 	if err := b.repo.git(ctx, "push", "-q", "hub", "main"); err != nil {
 		return c, err
 	}
@@ -82,7 +92,7 @@ func (b *bench) release(ctx context.Context) (c cost, err error) {
 	if c.active, err = b.sim.await(ctx, began, "active by 99%", name); err != nil {
 		return c, err
 	}
-	if _, err = b.sim.await(ctx, began, "active by all", name); err != nil {
+	if c.last, err = b.sim.await(ctx, began, "active by all", name); err != nil {
 		return c, err
 	}
 	if err := wait(ctx, 3*time.Second); err != nil { // the last acknowledgements, and the hub's counting

@@ -10,8 +10,10 @@ import (
 )
 
 // AwaitQuiet waits until the machine has little else to do: a start that shares its cores tells nothing.
-func AwaitQuiet(ctx context.Context) error {
-	const enough = 0.05 // of the machine
+func AwaitQuiet(ctx context.Context) error { return AwaitQuietBelow(ctx, 0.05) }
+
+// AwaitQuietBelow is AwaitQuiet for a subject that is never idle. enough is a share of the machine.
+func AwaitQuietBelow(ctx context.Context, enough float64) error {
 	for began := time.Now(); ; {
 		busy0, all0 := machineTime()
 		select {
