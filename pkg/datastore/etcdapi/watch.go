@@ -38,6 +38,8 @@ type stream struct {
 	sent    int64            // up to here events were sent to some watch: progress of all does not go back behind it
 	limit   int64            // no events from after it are sent before the progress message; 0: no limit
 	ticks   <-chan time.Time // nil until a watch wants progress messages
+
+	standing standingProgress
 }
 
 // Reasons for a watch that is not made, as in etcd.
@@ -93,6 +95,7 @@ func (t *stream) serve() error {
 		if more {
 			t.nudge() // not in a loop of its own: requests come in between
 		}
+		t.renewProgress()
 		if err := t.answerProgress(); err != nil {
 			return err
 		}
@@ -132,6 +135,7 @@ func (t *stream) handle(r *pb.WatchRequest) error {
 		}
 	case *pb.WatchRequest_ProgressRequest:
 		current, _ := t.api.State.Revision()
+		t.standing.until = time.Now().Add(progressStands)
 		if t.wanted == 0 {
 			t.wanted = current
 		} else {
@@ -211,7 +215,7 @@ func (t *stream) answerProgress() error {
 		if t.later > revision {
 			t.wanted = t.later
 		}
-		t.later = 0
+		t.later, t.standing.answered = 0, revision
 		if err := t.send(revision, &pb.WatchResponse{WatchId: clientv3.InvalidWatchID}); err != nil {
 			return err
 		}
