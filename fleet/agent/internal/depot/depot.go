@@ -19,6 +19,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/atollhq/atoll/fleet/agent/internal/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/content"
@@ -185,6 +187,9 @@ func (d *Depot) Accept(ctx context.Context, env wire.Envelope, want *wire.Desire
 	return d.commit(ctx, env, want, "")
 }
 
+// publishAtOnce lets several bundles share a flush of the datastore's log. Each is held in memory meanwhile.
+const publishAtOnce = 4
+
 // publish writes a release into the datastore, its pieces first.
 func (d *Depot) publish(ctx context.Context, rec record, want *wire.Desired) error {
 	old, revision, err := d.accepted(ctx)
@@ -205,13 +210,15 @@ func (d *Depot) publish(ctx context.Context, rec record, want *wire.Desired) err
 	if err != nil {
 		return err
 	}
+	var writes errgroup.Group
+	writes.SetLimit(publishAtOnce)
 	for _, digest := range blobs {
-		if slices.Contains(published, keyBlob+digest.Hex()) {
-			continue
+		if !slices.Contains(published, keyBlob+digest.Hex()) {
+			writes.Go(func() error { return d.PublishBlob(ctx, digest) })
 		}
-		if err := d.PublishBlob(ctx, digest); err != nil {
-			return err
-		}
+	}
+	if err := writes.Wait(); err != nil {
+		return err
 	}
 	data, err := records.AcceptedFormat.Marshal(rec)
 	if err != nil {

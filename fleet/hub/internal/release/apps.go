@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -48,6 +49,9 @@ func (p *Publisher) ensureApps(ctx context.Context) error {
 	return p.writeApps(ctx, rel, fleet)
 }
 
+// appsAtOnce shortens the wait of each push's rollout for the status of all apps.
+const appsAtOnce = 8
+
 // writeApps updates the App and Team objects and the sources' status to a release.
 func (p *Publisher) writeApps(ctx context.Context, rel *api.Release, fleet *repo.Fleet) error {
 	errs := []error{p.writeTeams(ctx, rel, fleet)}
@@ -59,10 +63,14 @@ func (p *Publisher) writeApps(ctx context.Context, rel *api.Release, fleet *repo
 	for i := range existing {
 		stored[existing[i].Name] = &existing[i]
 	}
+	var writes errgroup.Group
+	writes.SetLimit(appsAtOnce)
 	for i, app := range fleet.Apps {
-		errs = append(errs, p.writeApp(ctx, app, stored[app.Name], appStatus{rel.Name, append([]api.Variant{}, rel.Spec.Apps[i].Variants...)}))
+		was, status := stored[app.Name], appStatus{rel.Name, append([]api.Variant{}, rel.Spec.Apps[i].Variants...)}
+		writes.Go(func() error { return p.writeApp(ctx, app, was, status) })
 		delete(stored, app.Name)
 	}
+	errs = append(errs, writes.Wait())
 	for name, o := range stored {
 		if o.Spec.Source != sourceOf(o.Labels[api.LabelTeam]) {
 			continue
