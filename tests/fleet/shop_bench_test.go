@@ -234,7 +234,7 @@ func (s *shop) killDatabaseNode(asLeader bool) []milestone {
 	l.addLogged("the database's pod is deleted", "pod=db-0 node="+dead.Hostname(), left...)
 	l.addRecovery(s.databaseNode(left[0]))
 	s.start(dead)
-	s.awaitLogged(l.fault, `action="bring back"`, s.nodes...)
+	s.awaitFailoverReady() // a node that has died often stays out of service for five minutes
 	return l.milestones
 }
 

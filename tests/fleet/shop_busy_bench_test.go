@@ -114,6 +114,6 @@ func (b *busyShop) killBusiestNode() []milestone {
 	l.addFirstAndLast("database takes writes", resumed)
 	l.log()
 	b.start(dead)
-	b.awaitLogged(l.fault, `action="bring back"`, b.nodes...)
+	b.awaitFailoverReady()
 	return l.milestones
 }

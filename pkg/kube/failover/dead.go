@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"k8s.io/kubectl/pkg/util/podutils"
 
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // replacedWithin is how soon after a node's death a new pod counts as a replacement. The API does not link the two.
@@ -49,4 +51,20 @@ func describeDead(node *corev1.Node, pods []*corev1.Pod) string {
 		return text + "; its pods run elsewhere"
 	}
 	return text
+}
+
+// returned lists the nodes that are out of service although they work again. A node that has just died still counts as
+// Ready and may have a recent Lease, so it must also answer on the LAN.
+func (s Settings) returned(nodes []Node) (names []string) {
+	for _, n := range nodes {
+		if n.Out && n.Ready == "True" && n.Lease < s.Blind && n.LAN == 0 {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+func (s Settings) awaitsService(node string) error {
+	return remedy.Wrap(fmt.Errorf("node %s is back, but takes no pods yet", node),
+		"wait until it has stayed ready for %s; each further failure within an hour doubles that, up to %s", s.BackAfter, s.BackMost)
 }

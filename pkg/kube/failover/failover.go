@@ -106,6 +106,7 @@ type Controller struct {
 
 	mu       sync.Mutex
 	decision Decision
+	returned []string // nodes that are out of service, and renew their Lease again
 }
 
 // Problems returns what a person should know.
@@ -120,6 +121,10 @@ func (c *Controller) Problems() []error {
 		node, err := c.nodes.Get(name)
 		if err != nil {
 			continue // deleted meanwhile
+		}
+		if c.cfg.Quorum() && slices.Contains(c.returned, name) {
+			out = append(out, c.cfg.Settings.awaitsService(name))
+			continue
 		}
 		var pods []*corev1.Pod
 		if c.cfg.Quorum() { // otherwise the stored pods may be on nodes that have died since
@@ -222,7 +227,7 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 	if d.Held != "" && d.Held != c.decision.Held {
 		c.log.Warn("no fail-over", "why", d.Held)
 	}
-	c.decision = d
+	c.decision, c.returned = d, c.cfg.Settings.returned(seen)
 	c.mu.Unlock()
 	var errs []error
 	for _, a := range d.Actions {
