@@ -36,6 +36,7 @@ func TestRoundsInTheKernel(t *testing.T) {
 	node := netnstest.New(t, "node")
 	node.Sysctl("net/ipv4/ip_forward", "1")
 	node.Sysctl("net/ipv4/conf/all/rp_filter", "1")
+	node.Sysctl("net/ipv4/conf/all/arp_ignore", "2")
 	s := &sandbox{addr: netip.MustParseAddr("10.42.0.255"), gateway: netip.MustParseAddr("10.42.0.1")}
 	node.AddAddress(s.gateway)
 	node.Serve(53)

@@ -56,6 +56,9 @@ func (s *sandbox) connect() error {
 	if err := netlink.LinkAdd(veth); err != nil {
 		return err
 	}
+	// A hardened host would not answer ARP for the gateway, a /32. Package hostnet exempts the pods' links in the same
+	// way. If the setting cannot be written here, it cannot for the pods either, and the probe should fail like them.
+	_ = os.WriteFile("/proc/sys/net/ipv4/conf/"+hostLink+"/arp_ignore", []byte("3"), 0)
 	if err := configure(hostLink, s.gateway, s.addr); err != nil {
 		return err
 	}
