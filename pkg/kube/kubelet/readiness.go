@@ -2,6 +2,7 @@ package kubelet
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -58,16 +59,17 @@ func awaitsReadiness(pod *corev1.Pod, now time.Time) bool {
 			since = c.LastTransitionTime.Time
 		}
 	}
-	due := false
-	for _, status := range pod.Status.ContainerStatuses {
+	due, lasts := false, earlyProbesFor
+	containers := slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) // with the sidecars
+	for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		if status.Ready {
 			continue
 		}
-		i := slices.IndexFunc(pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == status.Name })
+		i := slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == status.Name })
 		if i < 0 || status.State.Running == nil || status.Started == nil || !*status.Started {
 			return false
 		}
-		probe := pod.Spec.Containers[i].ReadinessProbe
+		probe := containers[i].ReadinessProbe
 		// With a threshold, the owner asks for a time of good answers, which more probes would shorten.
 		if probe == nil || probe.SuccessThreshold > 1 {
 			return false
@@ -77,8 +79,18 @@ func awaitsReadiness(pod *corev1.Pod, now time.Time) bool {
 			since = first
 		}
 		due = due || probe.PeriodSeconds > 1
+		lasts = max(lasts, earlyProbesFor+startupAllowance(containers[i].StartupProbe))
 	}
-	return due && !now.Before(since) && now.Sub(since) < earlyProbesFor
+	return due && !now.Before(since) && now.Sub(since) < lasts
+}
+
+// startupAllowance is the longest time that a startup probe may take. The status does not say when the probe has passed.
+func startupAllowance(p *corev1.Probe) time.Duration {
+	if p == nil {
+		return 0
+	}
+	const most = 3600 // also keeps the product from overflowing
+	return time.Duration(min(most, int64(p.InitialDelaySeconds)+int64(p.PeriodSeconds)*int64(p.FailureThreshold))) * time.Second
 }
 
 // probeRecorder drops quick repeats of a readiness failure. client-go passes only 25 warnings about a pod and then one
@@ -87,6 +99,8 @@ type probeRecorder struct {
 	record.EventRecorderLogger
 	recent *cache.Expiring
 }
+
+var varying = regexp.MustCompile(`[0-9a-f]*[0-9][0-9a-f]*`)
 
 type probeFailure struct {
 	container corev1.ObjectReference
@@ -100,7 +114,9 @@ func (r probeRecorder) WithLogger(logger klog.Logger) record.EventRecorderLogger
 func (r probeRecorder) Eventf(object runtime.Object, kind, reason, format string, args ...any) {
 	ref, isRef := object.(*corev1.ObjectReference)
 	if isRef && reason == events.ContainerUnhealthy {
-		failure := probeFailure{corev1.ObjectReference{UID: ref.UID, FieldPath: ref.FieldPath}, fmt.Sprintf(format, args...)}
+		// Ports, exec IDs and times differ in each message of one failure.
+		message := varying.ReplaceAllString(fmt.Sprintf(format, args...), "")
+		failure := probeFailure{corev1.ObjectReference{UID: ref.UID, FieldPath: ref.FieldPath}, message}
 		_, repeated := r.recent.Get(failure)
 		if repeated {
 			return

@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,6 +49,13 @@ func TestWhichPodsAreProbedEarly(t *testing.T) {
 		{"beside a crashed container", time.Second, func(p *corev1.Pod) { p.Status.ContainerStatuses[1].Ready = false }, false},
 		{"within the initial delay", time.Second, func(p *corev1.Pod) { probe(p).InitialDelaySeconds = 90 }, false},
 		{"after the initial delay", 2 * time.Minute, func(p *corev1.Pod) { probe(p).InitialDelaySeconds = 90 }, true},
+		{"after a long startup probe", 3 * time.Minute, func(p *corev1.Pod) {
+			p.Spec.Containers[0].StartupProbe = &corev1.Probe{PeriodSeconds: 10, FailureThreshold: 30}
+		}, true},
+		{"a sidecar", time.Second, func(p *corev1.Pod) {
+			p.Spec.InitContainers, p.Spec.Containers = p.Spec.Containers[:1], p.Spec.Containers[1:]
+			p.Status.InitContainerStatuses, p.Status.ContainerStatuses = p.Status.ContainerStatuses[:1], p.Status.ContainerStatuses[1:]
+		}, true},
 		{"with a threshold", time.Second, func(p *corev1.Pod) { probe(p).SuccessThreshold = 3 }, false},
 		{"probed every second anyway", time.Second, func(p *corev1.Pod) { probe(p).PeriodSeconds = 1 }, false},
 	} {
@@ -86,8 +94,8 @@ func TestEarlyProbesLeaveRoomForOtherWarnings(t *testing.T) {
 			ref := &corev1.ObjectReference{UID: "pod", ResourceVersion: time.Now().String()}
 			deps.Recorder.WithLogger(klog.Background()).Eventf(ref, corev1.EventTypeWarning, "Unhealthy", "%s probe failed: %s", probe, output)
 		}
-		for range 30 {
-			fail("Readiness", "refused")
+		for i := range 30 {
+			fail("Readiness", fmt.Sprintf("exec %x0a cannot start", i))
 			time.Sleep(time.Second)
 		}
 		if got := len(written.Events); got != 4 {
