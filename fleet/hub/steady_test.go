@@ -33,7 +33,14 @@ func joinShop(t *testing.T, name, label string) *shop {
 	}
 	var made hub.MadeToken
 	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
-	return open(t, enrolShop(t, "", made.Text))
+	s := open(t, enrolShop(t, "", made.Text))
+	eventually(t, name+" connects", func() string {
+		if status := s.client.Status(); !status.Online {
+			return "offline: " + status.Error
+		}
+		return ""
+	})
+	return s
 }
 
 // runs waits until the shop has an app with a text in it.
