@@ -13,8 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/atollhq/atoll/fleet/agent/internal/activator"
 	"github.com/atollhq/atoll/fleet/agent/internal/depot"
 	"github.com/atollhq/atoll/fleet/agent/internal/hostupdate"
@@ -312,20 +310,14 @@ func (t *talk) fetchParcel(ctx context.Context, apps []wire.App, have func(wire.
 	if answer.StatusCode != http.StatusOK {
 		return fmt.Errorf("the hub answers %s", answer.Status)
 	}
-	var writes errgroup.Group
-	writes.SetLimit(unpackAtOnce)
-	err = parcel.Read(answer.Body, func(f parcel.Frame) error {
+	return parcel.ReadConcurrently(answer.Body, func(f parcel.Frame) error {
 		size, asked := sizes[f.Digest]
-		if asked && f.Body != nil {
-			writes.Go(func() error { return t.unpack(f, size) })
+		if !asked || f.Body == nil {
+			return nil
 		}
-		return nil
+		return t.unpack(f, size)
 	})
-	return errors.Join(err, writes.Wait())
 }
-
-// unpackAtOnce lets the bundles of a parcel share the file system's flushes.
-const unpackAtOnce = 8
 
 // unpack keeps a blob of a parcel, if it is the one that was asked for.
 func (t *talk) unpack(f parcel.Frame, size int64) error {
