@@ -38,7 +38,10 @@ func TestRoundsInTheKernel(t *testing.T) {
 	node.Sysctl("net/ipv4/conf/all/rp_filter", "1")
 	node.Sysctl("net/ipv4/conf/all/arp_ignore", "2")
 	s := &sandbox{addr: netip.MustParseAddr("10.42.0.255"), gateway: netip.MustParseAddr("10.42.0.1")}
-	node.AddAddress(s.gateway)
+	checktest.NoError(t, node.Do(func() error { // as on a node without pods
+		lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}
+		return netlink.AddrAdd(lo, &netlink.Addr{IPNet: netlink.NewIPNet(s.gateway.AsSlice()), Scope: int(netlink.SCOPE_HOST)})
+	}))
 	node.Serve(53)
 	to := targets{service: netip.MustParseAddr("10.43.0.0"), dns: []netip.Addr{s.gateway, netip.MustParseAddr("10.43.0.10")}, name: "a.test"}
 	test := func() (fault podprobe.Fault, err error) {

@@ -56,18 +56,33 @@ func (s *sandbox) connect() error {
 	if err := netlink.LinkAdd(veth); err != nil {
 		return err
 	}
-	// A hardened host would not answer ARP for the gateway, a /32. Package hostnet exempts the pods' links in the same
-	// way. If the setting cannot be written here, it cannot for the pods either, and the probe should fail like them.
-	_ = os.WriteFile("/proc/sys/net/ipv4/conf/"+hostLink+"/arp_ignore", []byte("3"), 0)
 	if err := configure(hostLink, s.gateway, s.addr); err != nil {
 		return err
 	}
+	s.exemptFromStrictARP()
 	return s.inside(func() error {
 		if err := configure(innerLink, s.addr, s.gateway); err != nil {
 			return err
 		}
 		return netlink.RouteAdd(&netlink.Route{Gw: s.gateway.AsSlice()})
 	})
+}
+
+// exemptFromStrictARP does for the probe's link what package hostnet does for those of pods. Under arp_ignore=2 the host
+// would not answer for the gateway, a /32. Errors are dropped: the pods then fail too, and so should the probe.
+func (s *sandbox) exemptFromStrictARP() {
+	setting := func(link string) string { return "/proc/sys/net/ipv4/conf/" + link + "/arp_ignore" }
+	strict := func(link string) bool {
+		value, _ := os.ReadFile(setting(link))
+		return string(value) == "2\n"
+	}
+	link, err := netlink.LinkByName(hostLink)
+	if err != nil || !slices.ContainsFunc([]string{"all", hostLink}, strict) {
+		return
+	}
+	// Value 3 counts neither an address with a peer nor the one on lo, and a node without pods has no other.
+	_ = netlink.AddrAdd(link, &netlink.Addr{IPNet: netlink.NewIPNet(s.gateway.AsSlice())})
+	_ = os.WriteFile(setting(hostLink), []byte("3"), 0)
 }
 
 // configure lets the kernel derive the route from a peer address, by which cni.InUse tells the probe from a pod.
