@@ -55,6 +55,10 @@ func (s *Sources) reconcile(ctx context.Context, before, source *api.Source) err
 	if before != nil && before.Spec.Type == typeGit && source.Spec.Type != typeGit && feeds {
 		s.writeStatus(source.Name, pullStatus{State: "Ready"}) // no later pull will clear the last one's failure
 	}
+	// A refused commit belongs to the repository that the source has left. An archive has no push or pull to clear it.
+	if source.Spec.Type == typeArchive || (before != nil && before.Spec.Type != source.Spec.Type) {
+		s.writeRefused(ctx, source, nil)
+	}
 	s.reportSigner(ctx, source)
 	if !same && feeds {
 		s.releaser.Wake() // the head may have changed: an archive's head is its checksum
