@@ -34,6 +34,10 @@ func TestShopBadUpgrade(t *testing.T) {
 	s.awaitUpgrade(bad.version)
 	s.awaitUpgrade(good.version)
 	s.logf("closed for %s", s.awaitTradeRollback("atoll", pushed).Round(time.Second))
+	_, again := s.logged(pushed, "release is put back", s.nodes...)
+	if again {
+		t.Error("the site has run the bad version again")
+	}
 	s.hubSays(s.release+`-atoll +Halted`, "fleet", "rollout", "list")
 	s.wantAllSales()
 }

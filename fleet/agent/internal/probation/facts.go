@@ -8,6 +8,8 @@ type App struct {
 	Role  Role
 	// Interrupts is set while a Starting app runs a hook or a Job, or has replaced all ready pods of a workload.
 	Interrupts bool
+	// Upgrades is set for the app with the ClusterVersion, once the worker has read its bundle.
+	Upgrades bool
 }
 
 // Phase is how far the worker has come with the active release of an app.

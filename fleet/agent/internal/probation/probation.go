@@ -71,7 +71,7 @@ func (j *Judge) Observe(o Observation) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	// A bad push may be what keeps the pods unready, and waiting for them would then take the whole Times.Recovery.
-	suspicious := func(p *suspect) bool { return j.store.fresh(p) && !p.Fix }
+	suspicious := func(p *suspect) bool { return (j.store.fresh(p) || j.store.newUpgrade(p)) && !p.Fix }
 	o.Ready = o.Ready || (o.Started && slices.ContainsFunc(j.store.those(running, takenBack), suspicious))
 	j.site.observe(o, time.Now())
 	return len(j.store.those(running, takenBack, unproven)) > 0

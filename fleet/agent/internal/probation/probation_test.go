@@ -220,6 +220,28 @@ func TestEvidenceEndsAWait(t *testing.T) {
 	}
 }
 
+func TestUpgrades(t *testing.T) {
+	upgrade := func(s *shop, r release, seconds int) {
+		s.probesSales, s.apps["atoll"] = true, &app{releases: []release{{}}, upgrades: true}
+		r.startsIn = restartsAfter
+		s.apps["atoll"].releases[0].startsIn = restartsAfter
+		s.runs("atoll", r, seconds)
+	}
+	play(t, []story{
+		{"good", "", "", func(s *shop) { upgrade(s, release{}, 90) }},
+		{"keeps the till unready, and closes the shop once", "atoll0", "atoll rolled back", func(s *shop) {
+			upgrade(s, release{bad: true}, 900)
+			if s.closed > 60 {
+				s.Errorf("closed for %d s", s.closed)
+			}
+		}},
+		{"a short outage follows", "", "", func(s *shop) { upgrade(s, release{}, 10); s.fails(20); s.live(90) }},
+		{"a node dies", "", "", func(s *shop) { upgrade(s, release{}, 10); s.nodeDies(90); s.live(90) }},
+		{"a power cut", "", "", func(s *shop) { upgrade(s, release{}, 20); s.boot(90); s.live(200) }},
+		{"the provider fails after it has passed", "atoll0 atoll1", "", func(s *shop) { upgrade(s, release{}, 90); s.fails(36); s.live(900) }},
+	})
+}
+
 // An upgrade, and the rollback of one, hand the records from one version to the other.
 func TestRecordsOfTheFourthRelease(t *testing.T) {
 	write := func(s *shop, more string) {

@@ -48,7 +48,10 @@ func (s *state) continueSearch(v view) {
 		return !p.moved && !s.passed(p) && !s.starting(p, v) && p.settled < v.times.Effect
 	}
 	justReopened := v.open && !r.reopened
-	if (justReopened && slices.ContainsFunc(s.those(running), justStarted)) || (v.stopped && v.recovering && !v.handover) {
+	// The rollback of an upgrade restarts the nodes. If that counted as a fault, every bad upgrade would run three times.
+	ownRestart := slices.ContainsFunc(s.those(takenBack), s.newUpgrade)
+	fault := v.stopped && v.recovering && !v.handover && !ownRestart
+	if fault || (justReopened && slices.ContainsFunc(s.those(running), justStarted)) {
 		r.Confounded = true
 	}
 	r.reopened = r.reopened || v.open

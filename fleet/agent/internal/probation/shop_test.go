@@ -31,6 +31,7 @@ type release struct {
 
 type app struct {
 	role             probation.Role
+	upgrades         bool // each activation restarts atoll
 	releases         []release
 	assigned, active int
 	serving, schema  int
@@ -106,6 +107,27 @@ func (s *shop) outage(seconds int) {
 
 func (s *shop) facts(name string, _ bool) probation.App {
 	a := s.apps[name]
+	if a.upgrades && s.now <= a.activatedAt+restartsAfter+tick { // the new worker has not read the bundle yet
+		return probation.App{Phase: probation.Starting}
+	}
+	facts := s.progress(name)
+	facts.Upgrades = a.upgrades
+	return facts
+}
+
+const restartsAfter = 6
+
+// upgrade plays the operation that follows an activation of the app.
+func (s *shop) upgrade(a *app) {
+	s.Disturbed = s.now < a.activatedAt+2*restartsAfter
+	if s.now == a.activatedAt+restartsAfter {
+		s.elect(time.Hour)
+		s.unsureUntil = 0
+	}
+}
+
+func (s *shop) progress(name string) probation.App {
+	a := s.apps[name]
 	if a.withdrawn {
 		return probation.App{Phase: probation.Withdrawn}
 	}
@@ -160,7 +182,7 @@ func (s *shop) assign(name string, n int) bool {
 	a := s.apps[name]
 	err := s.judge.Begin(s.Context(), []probation.Change{{
 		App: name, Before: version(name, a.active), After: version(name, n), Push: fmt.Sprint(name, n), Progress: a.releases[n].progress,
-		Returns: n < a.active,
+		Returns: n < a.active, Costly: a.upgrades,
 	}})
 	if err != nil {
 		s.boot(40)
@@ -207,6 +229,11 @@ func (s *shop) live(seconds int) {
 func (s *shop) step(seconds int) {
 	time.Sleep(time.Duration(seconds) * time.Second)
 	s.now += seconds
+	for _, a := range s.apps {
+		if a.upgrades {
+			s.upgrade(a)
+		}
+	}
 	if s.sells() {
 		s.failing, s.unsureUntil = 0, 0
 	} else {

@@ -62,6 +62,8 @@ type change struct {
 	Since    time.Time     `json:"since"`
 	Costly   bool          `json:"costly,omitempty"`
 	Guard    bool          `json:"guard,omitempty"`
+	// Upgrade is App.Upgrades. It is stored because the judge needs it right after the restart that the change causes.
+	Upgrade bool `json:"upgrade,omitempty"`
 	// Undo marks a person's return to an earlier release. Progress.Hold is set with it, which 0.5 understands too.
 	Undo bool `json:"undo,omitempty"`
 	// Activated is unset while the change is only announced: the power may fail before the activation.
@@ -100,6 +102,11 @@ func (s *state) passed(p *suspect) bool { return !s.has(p, func(c *change) bool 
 func (s *state) fresh(p *suspect) bool {
 	movable := s.has(p, func(c *change) bool { return !c.Progress.Hold })
 	return movable && !s.passed(p) && !s.has(p, func(c *change) bool { return c.Costly || c.Guard })
+}
+
+// newUpgrade reports whether a suspect changes atoll's version, and has not passed.
+func (s *state) newUpgrade(p *suspect) bool {
+	return s.has(p, func(c *change) bool { return c.Upgrade && !c.Passed && !c.Progress.Hold })
 }
 
 func (s *state) those(standings ...standing) []*suspect {

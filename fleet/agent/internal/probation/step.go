@@ -67,6 +67,7 @@ func (s *state) noteWithdrawn(v view) {
 // unready pod for one that is starting. If another push keeps that pod unready, the app would excuse the outage until
 // its deadline.
 func (c *change) recall(facts App, active, target string) App {
+	c.Upgrade = c.Upgrade || facts.Upgrades
 	switch {
 	case active != target:
 		c.Ran, facts.Phase = "", Starting

@@ -39,7 +39,7 @@ func (w *Worker) Facts(app string, removal bool) probation.App {
 	key := keyIn(active, app)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	facts := probation.App{Phase: probation.Starting, Role: w.roles.of(app, depot.ByName(active))}
+	facts := probation.App{Phase: probation.Starting, Role: w.roles.of(app, depot.ByName(active)), Upgrades: w.roles.latest[app].upgrades}
 	switch last, known := w.facts[app]; {
 	case removal != (key == ""): // the judge asks about a change that is not active yet
 	case known && last.key == key:

@@ -22,6 +22,7 @@ type profile struct {
 	services  []string // as NAMESPACE/NAME
 	ports     []int    // that the Services open on the LAN
 	routes    []route
+	upgrades  bool // has a ClusterVersion
 }
 
 // route is one path of an Ingress or an HTTPRoute.
@@ -58,6 +59,8 @@ func profileOf(b *wire.Bundle, variables map[string]any) profile {
 		switch cluster.RefOf(o).GroupKind() {
 		case "apps/Deployment", "apps/StatefulSet", "apps/DaemonSet", "/Pod":
 			workloads = append(workloads, labelledRole(o))
+		case "atoll.dev/ClusterVersion":
+			p.upgrades = true
 		case "/Service":
 			p.addService(namespace+"/"+o.GetName(), specOf[corev1.ServiceSpec](o))
 		case "networking.k8s.io/Ingress":
