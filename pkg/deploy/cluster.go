@@ -12,6 +12,7 @@ import (
 	"github.com/rancher/wrangler/v3/pkg/apply"
 	"github.com/rancher/wrangler/v3/pkg/merr"
 	"github.com/rancher/wrangler/v3/pkg/objectset"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -109,6 +110,8 @@ type result struct {
 	warnings []string
 	waits    bool // all of the errors pass by themselves
 	soon     bool // all of them are about something that another object or file may be about to bring
+
+	terminating bool // an object's namespace is being deleted
 }
 
 // put makes the objects of the set path those in docs: creates and changes them, takes over those that exist already, and removes
@@ -178,6 +181,7 @@ var immortal = []string{metav1.NamespaceDefault, metav1.NamespaceSystem, metav1.
 func (r *result) add(d Document, err error) {
 	cause, waits := explain(err)
 	r.waits = r.waits && waits
+	r.terminating = r.terminating || apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause)
 	// Of two servers that create a Service at once, the second is told that its address is taken, not that it exists.
 	raced := apierrors.IsInvalid(err) && strings.Contains(err.Error(), "is already allocated")
 	r.soon = r.soon && (errors.Is(err, errNoKind) || apierrors.IsNotFound(err) || raced)
@@ -240,6 +244,8 @@ func explain(err error) (cause error, waits bool) {
 		return remedy.Wrap(cause, "undo the change, or delete the object with kubectl: it is made again from the file"), false
 	case apierrors.IsInvalid(err), apierrors.IsBadRequest(err), apierrors.IsMethodNotSupported(err), apierrors.IsRequestEntityTooLargeError(err):
 		return remedy.Wrap(cause, "correct the file"), false
+	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
+		return remedy.Wrap(cause, "wait until the namespace is gone; if it stays, `kubectl describe namespace` says what keeps it"), false
 	case apierrors.IsForbidden(err):
 		return remedy.Wrap(cause, "change the object, or the quota or policy that refuses it"), false
 	case apierrors.IsConflict(err), apierrors.IsAlreadyExists(err):

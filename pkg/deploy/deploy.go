@@ -119,7 +119,8 @@ func (m *Manifests) Problems() []error {
 	return out
 }
 
-// Run implements run.Component. It is ready when the program's own manifests are in the cluster.
+// Run implements run.Component. It is ready when the program's own manifests are in the cluster, or wait for the
+// deletion of a namespace.
 func (m *Manifests) Run(ctx context.Context, ready func()) error {
 	identity, err := ensureIdentity(m.cfg.IdentityFile)
 	if err != nil {

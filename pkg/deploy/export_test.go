@@ -69,7 +69,7 @@ type PutFunc func(path string, docs []Document, prune []schema.GroupVersionKind)
 
 func (f PutFunc) put(_ context.Context, path string, docs []Document, prune []schema.GroupVersionKind) result {
 	r := f(path, docs, prune)
-	return result{r.Errs, r.Warnings, r.Waits, r.Soon}
+	return result{errs: r.Errs, warnings: r.Warnings, waits: r.Waits, soon: r.Soon}
 }
 
 // Worker is the loop's body, driven by a test's clock.

@@ -59,7 +59,8 @@ func (w *worker) report(look found, sources []Source, conflicts []Conflict, now 
 	w.m.keep(present)
 	w.settled = !slices.ContainsFunc(slices.Collect(maps.Keys(w.packaged)), func(path string) bool {
 		s := w.m.state(path)
-		return s != Applied && s != Skipped
+		// A namespace goes only once every aggregated API answers, and those need the components that wait here.
+		return s != Applied && s != Skipped && !w.attempts[path].result.terminating
 	})
 }
 
