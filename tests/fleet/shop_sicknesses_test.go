@@ -84,7 +84,7 @@ func sicknesses() []sickness {
 		{name: "containerd-frozen", says: "container runtime", begin: freeze(containerdCommand)},
 		{name: "replicator-frozen", says: "replicat(or|ed volumes)", begin: freeze(replicatorCommand), names: (*patient).namesWhileFrozen},
 		{name: "replicator-killed", begin: func(p *patient) { noError(p.t, p.node.KillCommand(replicatorCommand)) }, names: nothing},
-		{name: "cpu-throttled", says: "CPU", begin: func(p *patient) { p.limitCPU(0.1) }},
+		{name: "cpu-throttled", says: "CPU", begin: (*patient).starveCPU, creeps: true},
 
 		{name: "link-loss", says: "loses packets", begin: shape(lab.Shape{To: lossy, From: lossy})},
 		{name: "link-deaf", says: "cable", begin: shape(lab.Shape{To: lab.Quality{Loss: 1}}), hearsNobody: true, deaf: true},
@@ -154,6 +154,25 @@ func (p *patient) setDrive(fault lab.DriveFault) { noError(p.t, p.node.SetDrive(
 
 func (p *patient) limitCPU(cores float64) {
 	p.cause(p.node.LimitCPU(cores), func() error { return p.node.LimitCPU(0) })
+}
+
+// starveCPU leaves the patient half of the CPU time that it uses in a quiet second. A fixed limit that starves a server
+// on one host is enough for it on a faster host.
+func (p *patient) starveCPU() {
+	used := func() time.Duration {
+		total, err := p.node.CPUTime()
+		noError(p.t, err)
+		return total
+	}
+	var cores []float64
+	for range 5 {
+		before, began := used(), time.Now()
+		time.Sleep(time.Second)
+		cores = append(cores, (used()-before).Seconds()/time.Since(began).Seconds())
+	}
+	limit := slices.Min(cores) / 2
+	p.logf("%s uses %.3f cores, and gets %.3f", p.node.Hostname(), cores, limit)
+	p.limitCPU(limit)
 }
 
 func (p *patient) freeze(command *regexp.Regexp) {

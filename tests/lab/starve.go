@@ -5,6 +5,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -19,6 +20,15 @@ func (n *Node) LimitCPU(cores float64) error {
 		return fmt.Errorf("limit the CPU of %s: %w", n.Name(), err)
 	}
 	return nil
+}
+
+// CPUTime returns how long all processes of the node together have run.
+func (n *Node) CPUTime() (time.Duration, error) {
+	r, err := n.site.lab.record()
+	if err != nil {
+		return 0, err
+	}
+	return r.Tree.CPUTime(n.group())
 }
 
 // FreezeCommand stops the oldest process of the node whose command line matches. The node may replace the process

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
+	"time"
 )
 
 // period is the kernel's default, in microseconds.
@@ -23,6 +25,24 @@ func (t Tree) LimitCPU(name string, cores float64) error {
 // FavourCPU gives the group name the highest weight among its siblings.
 func (t Tree) FavourCPU(name string) error {
 	return t.set(name, map[string]string{"cpu.shares": "102400", "cpu.weight": "10000"})
+}
+
+// CPUTime returns how long the processes of the group name have run, in all.
+func (t Tree) CPUTime(name string) (time.Duration, error) {
+	for _, dir := range t.folders() {
+		v1, err := os.ReadFile(filepath.Join(dir, name, "cpuacct.usage"))
+		if err == nil {
+			return time.ParseDuration(strings.TrimSpace(string(v1)) + "ns")
+		}
+		v2, _ := os.ReadFile(filepath.Join(dir, name, "cpu.stat")) // another hierarchy may have the figure
+		for line := range strings.Lines(string(v2)) {
+			micros, found := strings.CutPrefix(strings.TrimSpace(line), "usage_usec ")
+			if found {
+				return time.ParseDuration(micros + "us")
+			}
+		}
+	}
+	return 0, errors.New("no control group counts CPU time")
 }
 
 // set writes the one of the files that the host's version of control groups has.
