@@ -14,6 +14,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -227,6 +228,21 @@ func TestHeartbeat(t *testing.T) {
 		if wait := h.note(lease, err, at(row.now)); wait != row.wait || h.correcting(at(row.now)) != row.correcting {
 			t.Errorf("%s: waits %s, correcting is %v", row.name, wait, h.correcting(at(row.now)))
 		}
+	}
+}
+
+// Pods can run on a new node before its kubelet has created the Lease, and writes can stop in between.
+func TestHeartbeatWithoutALease(t *testing.T) {
+	var h heartbeat
+	now, missing := time.Now(), apierrors.NewNotFound(coordinationv1.Resource("leases"), "n1")
+	wait := h.note(nil, missing, now)
+	if h.correcting(now) {
+		t.Error("a new node corrects its view at once")
+	}
+	now = now.Add(wait)
+	h.note(nil, missing, now)
+	if !h.correcting(now) {
+		t.Errorf("after %s without a Lease, the node still trusts the stored endpoints", wait)
 	}
 }
 

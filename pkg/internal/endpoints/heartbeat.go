@@ -14,6 +14,8 @@ import (
 const (
 	// renewalSlack is how late a renewal of the Lease may be. The kubelet renews every quarter of the Lease's duration.
 	renewalSlack = 2 * time.Second
+	// firstRenewal is how long a kubelet that has registered may take to create its Lease. Pods can start before that.
+	firstRenewal = 10 * time.Second
 	leaseTimeout = 1500 * time.Millisecond
 	// maxLinger covers the controllers' start and the failover of a node that stays dead after quorum has returned.
 	maxLinger = time.Minute
@@ -31,8 +33,8 @@ type heartbeat struct {
 // note takes the result of reading the Lease, and returns how long to wait before the next read.
 func (h *heartbeat) note(lease *coordinationv1.Lease, err error, now time.Time) time.Duration {
 	switch {
-	case apierrors.IsNotFound(err): // a node that has not registered yet has no pods
-		h.due = now.Add(5 * time.Second)
+	case apierrors.IsNotFound(err) && h.due.IsZero():
+		h.due = now.Add(firstRenewal + renewalSlack)
 	case err == nil && lease.Spec.RenewTime != nil && lease.Spec.LeaseDurationSeconds != nil:
 		if renewed := lease.Spec.RenewTime.Time; !renewed.Equal(h.renewed) {
 			// This process wrote the time, but the clock may have been stepped back since.
