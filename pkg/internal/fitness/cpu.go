@@ -29,10 +29,17 @@ func Compute(context.Context) {
 
 // cpuCheck finds a CPU on which the pods get nothing done while atoll, which outranks them, still answers in time.
 func (m *Monitor) cpuCheck() *Check {
-	work := func(ctx context.Context) Trouble {
+	return CPU(func(ctx context.Context) {
 		if m.suspectsCPU() {
 			m.cfg.Compute(ctx)
 		}
+	})
+}
+
+// CPU returns the check that times compute, which does the work of Compute or none.
+func CPU(compute func(context.Context)) *Check {
+	work := func(ctx context.Context) Trouble {
+		compute(ctx)
 		return Trouble{}
 	}
 	return &Check{Work: work, Within: slowCompute, Late: Trouble{

@@ -51,6 +51,12 @@ func worst(checks []*Check) (first Trouble, longest time.Duration) {
 	return first, longest
 }
 
+// Blame returns the trouble of a CPU's check if that explains the trouble of the disk's check, and otherwise the disk's.
+func Blame(cpu, disk *Check) Trouble {
+	trouble, _ := worst([]*Check{cpu, disk})
+	return trouble
+}
+
 // Trouble returns what this server's own checks have found.
 func (m *Monitor) Trouble() Trouble {
 	trouble, _ := worst(m.hardware)

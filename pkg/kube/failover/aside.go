@@ -25,9 +25,11 @@ type health struct {
 	mark           unfit.Mark
 	asideFor       time.Duration
 	markAge        time.Duration
+	orderAge       time.Duration
 	soundFor       time.Duration
 	relapses       int
 	plan           plan // only on the leader, and only for a server that is unfit or set aside
+	guarded        bool // likewise; see Guarded
 }
 
 // aboutUnfit decides on the servers that work worse than their peers. At most one is set aside.
@@ -45,7 +47,7 @@ func (s Settings) aboutUnfit(nodes []Node) (actions []Action) {
 		case h.vacated && !h.aside:
 			actions = append(actions, Action{restore, n.Name, "its taint was removed"})
 		case h.aside:
-			actions = append(actions, aboutAside(n, otherLost, otherUnfit)...)
+			actions = append(actions, s.aboutAside(n, otherLost, otherUnfit)...)
 		case !taken && !otherLost && !n.OutOther && (h.Impaired || (h.Unfit && !n.Out)):
 			taken = true
 			actions = append(actions, Action{setAside, n.Name, h.Trouble.Cause})
@@ -54,7 +56,7 @@ func (s Settings) aboutUnfit(nodes []Node) (actions []Action) {
 	return actions
 }
 
-func aboutAside(n Node, otherLost, otherUnfit bool) []Action {
+func (s Settings) aboutAside(n Node, otherLost, otherUnfit bool) []Action {
 	h := n.health
 	act := func(kind Kind, why string) []Action { return []Action{{kind, n.Name, why}} }
 	switch {
@@ -72,8 +74,17 @@ func aboutAside(n Node, otherLost, otherUnfit bool) []Action {
 		return nil
 	case !h.vacated && h.stopped():
 		return act(vacate, "it has stopped its pods")
+	case !h.vacated && s.cannotConfirm(n):
+		return act(vacate, fmt.Sprintf("it has not confirmed for %s that its pods have stopped", round(h.orderAge)))
 	}
 	return act(evacuate, "")
+}
+
+// cannotConfirm is true for a server that answers too seldom to confirm its order, and too often to count as silent.
+// The wait is that for a silent server's fence. After it, the volumes' epochs keep the pods from committing.
+func (s Settings) cannotConfirm(n Node) bool {
+	h := n.health
+	return h.Unfit && h.guarded && h.orderCoversAll() && n.Promise > 0 && h.orderAge >= n.Promise+s.FenceMargin
 }
 
 // losesPods is false while only atoll is absent. Pods outlive atoll, but nobody would restart one that ends.
@@ -124,6 +135,8 @@ type asideHistory struct {
 	since      time.Time // zero unless the server is set aside
 	mark       string
 	markAt     time.Time
+	order      string
+	orderAt    time.Time
 	soundSince time.Time // zero unless the server is sound
 	times      []time.Time
 }
@@ -141,6 +154,9 @@ func (a *asideHistory) note(now time.Time, h *health) {
 	if text := h.mark.Encode(); text != a.mark {
 		a.mark, a.markAt = text, now
 	}
+	if h.mark.Order.ID != a.order {
+		a.order, a.orderAt = h.mark.Order.ID, now
+	}
 	switch {
 	case !h.Sound:
 		a.soundSince = time.Time{}
@@ -154,4 +170,5 @@ func (a *asideHistory) note(now time.Time, h *health) {
 		return now.Sub(t)
 	}
 	h.asideFor, h.markAge, h.soundFor, h.relapses = since(a.since), since(a.markAt), since(a.soundSince), len(a.times)
+	h.orderAge = since(a.orderAt)
 }

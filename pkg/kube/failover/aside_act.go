@@ -42,8 +42,10 @@ func (c *Controller) standings() map[string]fitness.Standing {
 // hangs reports whether a machine's kernel is all that still works there. Nothing could confirm an order then, and only
 // the volumes' epochs fence its pods.
 func (c *Controller) hangs(node string, standings map[string]fitness.Standing) bool {
-	return standings[node].Hung >= hungAfter && c.cfg.Guarded != nil && c.cfg.Guarded(node)
+	return standings[node].Hung >= hungAfter && c.guarded(node)
 }
+
+func (c *Controller) guarded(node string) bool { return c.cfg.Guarded != nil && c.cfg.Guarded(node) }
 
 func (c *Controller) healthOf(o *observer, node *corev1.Node, standings map[string]fitness.Standing, leading bool) *health {
 	standing, watched := standings[node.Name]
@@ -53,7 +55,7 @@ func (c *Controller) healthOf(o *observer, node *corev1.Node, standings map[stri
 	h := &health{Standing: standing, aside: unfit.Aside(node), vacated: unfit.Vacated(node), mark: unfit.Of(node)}
 	o.nodes[node.Name].aside.note(o.now, h)
 	if leading && !h.vacated && (h.aside || h.Unfit) {
-		h.plan = c.planFor(node.Name)
+		h.plan, h.guarded = c.planFor(node.Name), c.guarded(node.Name)
 	}
 	return h
 }
@@ -120,7 +122,7 @@ func (c *Controller) writeMark(ctx context.Context, node *corev1.Node, taints []
 }
 
 // evacuate deletes the pods that a mark names. Those of the order go without waiting for the server's kubelet, but only
-// once they are known to have stopped.
+// once they are known to have stopped, or to be unable to commit.
 func (c *Controller) evacuate(ctx context.Context, server string, mark unfit.Mark, stopped bool) error {
 	ordered := func(p *corev1.Pod) bool { return stopped && slices.Contains(mark.Order.Pods, string(p.UID)) }
 	pods, _ := c.pods.List(labels.Everything()) // listers do not fail

@@ -48,6 +48,7 @@ func sicknesses() []sickness {
 		{"lossy link", "loses packets", 40 * s, lasting(faults{loss: 0.3})},
 		{"starved CPU", "CPU is starved", 18 * s, lasting(faults{cpu: time.Second})},
 		{"throttled CPU that leaves half of the answers in time", "CPU is starved", 22 * s, lasting(faults{cpu: 450 * time.Millisecond})},
+		{"CPU too starved to stop the pods", "CPU is starved", 36 * s, lasting(faults{cpu: time.Second, deafToOrders: true})},
 		{"read-only disk that ends atoll", "disk fails", 18 * s, func(ctx context.Context, m *model, x *machine) {
 			m.set(x, faults{diskFails: true})
 			m.shutDown(x)

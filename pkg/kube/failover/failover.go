@@ -214,7 +214,7 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 	for i, n := range nodes {
 		if o.suspect(n) {
 			seen[i].Removed = c.cfg.Removed != nil && c.cfg.Removed(n)
-			seen[i].Guarded = seen[i].Quick && c.cfg.Guarded != nil && c.cfg.Guarded(n.Name)
+			seen[i].Guarded = seen[i].Quick && c.guarded(n.Name)
 			c.log.Debug("node is suspected", "node", n.Name, "lease", seen[i].Lease, "lan", seen[i].LAN, "contact", seen[i].Contact, "known", seen[i].ContactKnown)
 		}
 	}

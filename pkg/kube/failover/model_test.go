@@ -35,6 +35,7 @@ type faults struct {
 	atollFrozen      bool
 	replicatorFrozen bool
 	replicatorGone   bool
+	deafToOrders     bool // neither atoll nor the replicator gets as far as carrying one out
 	off              bool
 }
 
@@ -204,7 +205,7 @@ func (m *model) askReplicator(ctx context.Context, from, to *machine, order fitn
 	if m.faultsOf(to).replicatorGone {
 		return fitness.Statement{}, fitness.ErrGone
 	}
-	if m.faultsOf(to).replicatorFrozen {
+	if f := m.faultsOf(to); f.replicatorFrozen || f.deafToOrders {
 		<-ctx.Done()
 		return fitness.Statement{}, fitness.ErrHung
 	}
@@ -239,7 +240,8 @@ func (m *model) newMonitor(x *machine, fence *failover.Fence) *fitness.Monitor {
 		return fitness.Trouble{}
 	}
 	return fitness.NewMonitor(fitness.Config{
-		Self: x.name, Quorum: func() bool { return true }, Stop: fence.Stop, Suspicion: func() fitness.Trouble { return fitness.Trouble{} },
+		Self: x.name, Quorum: func() bool { return true }, Suspicion: func() fitness.Trouble { return fitness.Trouble{} },
+		Stop: func(order fitness.Order) bool { return !m.faultsOf(x).deafToOrders && fence.Stop(order) },
 		Compute: func(ctx context.Context) {
 			retry.Sleep(ctx, 20*time.Millisecond+m.around("computation on "+x.name, m.faultsOf(x).cpu))
 		},
@@ -391,13 +393,14 @@ func (m *model) schedule() {
 }
 
 // running lists the machines on which a pod of the database could answer. A machine that is off, that hangs as a
-// whole or that has lost its replicator, loses its pods.
+// whole or that has lost its replicator, loses its pods. So does one that cannot stop them, once its volumes are gone.
 func (m *model) running() (on []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for uid, x := range m.pods {
 		x.freezer.mu.Lock()
-		if x.faults.off || x.faults.replicatorGone || (x.faults.atollFrozen && x.faults.replicatorFrozen) {
+		hangs := x.faults.atollFrozen && x.faults.replicatorFrozen
+		if x.faults.off || x.faults.replicatorGone || hangs || (x.faults.deafToOrders && unfit.Vacated(m.node(x))) {
 			x.freezer.frozen[uid] = true
 		}
 		if !x.freezer.frozen[uid] {

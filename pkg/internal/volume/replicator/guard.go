@@ -32,6 +32,7 @@ type freezer interface {
 // leader's order. It never logs, because the log is on the disk that may hang.
 type guard struct {
 	disk    *fitness.Check
+	cpu     *fitness.Check
 	volumes func() fitness.Trouble
 	freezer freezer
 
@@ -63,6 +64,10 @@ func (g *guard) answer(ctx context.Context, order fitness.Order) fitness.Stateme
 	s := fitness.Statement{Stopped: g.obey(order)}
 	loop.WaitUntil(ctx, g.disk.Start(ctx), time.After(diskPatience))
 	s.Trouble, _ = g.disk.Result()
+	if s.Trouble.Delay > 0 { // a starved CPU delays the check of a healthy disk too
+		loop.WaitUntil(ctx, g.cpu.Start(ctx), time.After(diskPatience))
+		s.Trouble = fitness.Blame(g.cpu, g.disk)
+	}
 	if !s.Trouble.Exists() {
 		s.Trouble = g.volumes()
 	}

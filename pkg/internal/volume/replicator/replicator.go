@@ -60,7 +60,9 @@ type replicator struct {
 func run(ctx context.Context, stop func(), socket *net.UnixListener, p process, log *slog.Logger) {
 	r := &replicator{process: p, log: log, stop: stop, changed: make(chan struct{}, 1), volumes: map[string]*volume{}}
 	r.swaps = swaps{changed: r.notify, waiting: map[uint64]*waitingSwap{}}
-	r.guard = guard{disk: fitness.Disk(p.dir), volumes: r.volumeTrouble, freezer: podfreezer.Cgroups{}}
+	r.guard = guard{
+		disk: fitness.Disk(p.dir), cpu: fitness.CPU(fitness.Compute), volumes: r.volumeTrouble, freezer: podfreezer.Cgroups{},
+	}
 	r.network = newNetwork(r.notify)
 	defer r.workers.Wait()
 	r.accept(ctx, socket)
