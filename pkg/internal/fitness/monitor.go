@@ -229,6 +229,8 @@ func (m *Monitor) noteReplicator(p *peer, began time.Time, s Statement, err erro
 	switch {
 	case err == nil && silent:
 		p.noteStatement(now, s, ownDelay)
+	case !p.hungSince.IsZero():
+		p.noteHang(began, now, ownDelay)
 	case err == nil && s.Stopped != "": // atoll's own statement covers more than the replicator's
 		p.stopped = s.Stopped
 	}

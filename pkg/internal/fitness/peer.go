@@ -112,6 +112,22 @@ func (p *peer) noteStatement(now time.Time, s Statement, ownDelay time.Duration)
 	}
 }
 
+// noteHang counts the wait for a replicator that has not answered as late work. A server that gets out an answer now
+// and then would otherwise pass for one whose volumes work, and keep its pods.
+func (p *peer) noteHang(asked, now time.Time, ownDelay time.Duration) {
+	trouble := hangs()
+	if p.trouble.Delay > 0 && now.Sub(p.troubleAt) < recentWindow { // the last answer has given the likely cause
+		trouble = p.trouble
+	}
+	trouble.Delay = now.Sub(asked)
+	p.noteStatement(asked, Statement{Trouble: trouble}, ownDelay)
+	p.troubleAt = now
+}
+
+func hangs() Trouble {
+	return symptom("its processes hang", "switch the machine off and on; if this recurs, check its disk and memory")
+}
+
 // expire ends a delay that is no longer reported.
 func (p *peer) expire(now time.Time) {
 	if p.trouble.Delay > 0 && now.Sub(p.troubleAt) > delayLasts {
@@ -157,7 +173,7 @@ func (p *peer) cause(now time.Time, recent Tally) Trouble {
 	case answering && recent.Absent+recent.Excused == 0 && now.Sub(p.startingAt) > recentWindow:
 		return symptom("it answers too slowly", "check its CPU load, temperature and memory, and then its link")
 	case !p.hungSince.IsZero():
-		return symptom("its processes hang", "switch the machine off and on; if this recurs, check its disk and memory")
+		return hangs()
 	}
 	return symptom("atoll does not answer there, or only at times",
 		"check its power and its cable; if the machine runs, read atoll's log, check its load, and restart atoll or the machine")

@@ -37,10 +37,13 @@ func (t timeline) current() condition {
 	return t[len(t)-1].to
 }
 
-// set records a condition from at on, and forgets what is older than longWindow.
+// set records a condition from at on, or from the last change if that is later. It forgets what is older than longWindow.
 func (t *timeline) set(at time.Time, to condition) {
 	for len(*t) > 1 && at.Sub((*t)[1].at) > longWindow {
 		*t = (*t)[1:]
+	}
+	if len(*t) > 0 && at.Before((*t)[len(*t)-1].at) {
+		at = (*t)[len(*t)-1].at
 	}
 	if t.current() != to {
 		*t = append(*t, change{at, to})

@@ -71,6 +71,7 @@ func sicknesses() []sickness {
 				retry.Sleep(ctx, 10*s)
 			}
 		}},
+		{"machine of which only the replicator answers, at times", "", 40 * s, lasting(faults{atollFrozen: true, replicatorStutters: true})},
 		{"disk that stalls in fits", "disk is slow", 130 * s, func(ctx context.Context, m *model, x *machine) {
 			for ctx.Err() == nil {
 				m.set(x, faults{flush: time.Hour})

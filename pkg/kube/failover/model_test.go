@@ -37,6 +37,8 @@ type faults struct {
 	replicatorGone   bool
 	deafToOrders     bool // neither atoll nor the replicator gets as far as carrying one out
 	off              bool
+
+	replicatorStutters bool // it leaves every second question unanswered
 }
 
 // machine runs the real Monitor, Fence and Controller over a simulated disk, link and replicator.
@@ -48,6 +50,7 @@ type machine struct {
 	stop    func()
 	heard   time.Time // by Raft
 	stopped string    // by the replicator
+	asked   int       // questions that this machine has put to a stuttering replicator
 }
 
 // model is a shop with one database. Its loop stands in for the kubelets, the scheduler and the StatefulSet controller.
@@ -205,7 +208,9 @@ func (m *model) askReplicator(ctx context.Context, from, to *machine, order fitn
 	if m.faultsOf(to).replicatorGone {
 		return fitness.Statement{}, fitness.ErrGone
 	}
-	if f := m.faultsOf(to); f.replicatorFrozen || f.deafToOrders {
+	f := m.faultsOf(to)
+	stutters := f.replicatorStutters && locked(m, func() bool { from.asked++; return from.asked%2 == 1 })
+	if f.replicatorFrozen || f.deafToOrders || stutters {
 		<-ctx.Done()
 		return fitness.Statement{}, fitness.ErrHung
 	}

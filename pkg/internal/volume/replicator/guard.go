@@ -65,7 +65,7 @@ func (g *guard) answer(ctx context.Context, order fitness.Order) fitness.Stateme
 	loop.WaitUntil(ctx, g.disk.Start(ctx), time.After(diskPatience))
 	s.Trouble, _ = g.disk.Result()
 	if s.Trouble.Delay > 0 { // a starved CPU delays the check of a healthy disk too
-		loop.WaitUntil(ctx, g.cpu.Start(ctx), time.After(diskPatience))
+		loop.WaitUntil(ctx, g.cpu.Start(ctx), time.After(g.cpu.Within))
 		s.Trouble = fitness.Blame(g.cpu, g.disk)
 	}
 	if !s.Trouble.Exists() {
