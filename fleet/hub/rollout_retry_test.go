@@ -80,7 +80,8 @@ func TestARepeatedUndoRepairsASite(t *testing.T) {
 	f.platform.commit("waves", map[string]string{"fleet.yaml": twoTeams + "strategy: {waves: [{count: 1}]}\n"})
 	platforms := f.platform.release()
 	awaitRollout(t, platforms, api.RolloutDone)
-	f.own.commit("wrong", map[string]string{"points/a.yaml": teamMap("points", "3")})
+	// The hub is shared, and stops this content in every later test.
+	f.own.commit("wrong", map[string]string{"points/a.yaml": teamMap("points", "undone")})
 	name := f.own.release() + "-points"
 	awaitRollout(t, name, api.RolloutDone)
 
