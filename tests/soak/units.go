@@ -62,6 +62,7 @@ var longForms = map[string][]slice{
 		{name: ":vip-taken", minutes: 18, only: "^(vip-taken|hog-cpu)$"},
 		{name: ":hog-log", minutes: 18, only: "^(hog-log|hog-emptydir)$"},
 		{name: ":hog-disk", minutes: 18, only: "^(hog-disk|hog-connections)$"},
+		{name: ":no-replicator", minutes: 9, only: "^disk-errors-no-replicator$"},
 		{name: ":power-off", minutes: 8, only: "^power-off$"},
 		{name: ":webhook", minutes: 18, only: "^webhook"},
 	},
