@@ -78,7 +78,7 @@ func TestTeamsHaveTheirOwnKeysImagesAndCredentials(t *testing.T) {
 	platform := fleetClone(t, "keys-platform")
 	shop := joinShop(t, "keyed", "north")
 	platform.commit("teams", map[string]string{"fleet.yaml": "fleet: 1\nteams: {cards: {namespaces: [cards]}, signs: {namespaces: [signs]}}\n"})
-	platform.release()
+	awaitRollout(t, platform.release(), api.RolloutDone) // or the hub refuses the team's push
 	defer func() {
 		platform.commit("no teams", map[string]string{"fleet.yaml": "fleet: 1\n"})
 		platform.release()
