@@ -50,6 +50,7 @@ type machine struct {
 	stop    func()
 	heard   time.Time // by Raft
 	stopped string    // by the replicator
+	deafAt  time.Time // when it was last seen deaf to orders
 	asked   int       // questions that this machine has put to a stuttering replicator
 }
 
@@ -404,8 +405,13 @@ func (m *model) running() (on []string) {
 	defer m.mu.Unlock()
 	for uid, x := range m.pods {
 		x.freezer.mu.Lock()
+		if x.faults.deafToOrders {
+			x.deafAt = time.Now()
+		}
+		// A machine that has just recovered learns of its order with the next question.
+		unconfirmed := time.Since(x.deafAt) < 2*s && unfit.Vacated(m.node(x))
 		hangs := x.faults.atollFrozen && x.faults.replicatorFrozen
-		if x.faults.off || x.faults.replicatorGone || hangs || (x.faults.deafToOrders && unfit.Vacated(m.node(x))) {
+		if x.faults.off || x.faults.replicatorGone || hangs || unconfirmed {
 			x.freezer.frozen[uid] = true
 		}
 		if !x.freezer.frozen[uid] {
