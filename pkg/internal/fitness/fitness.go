@@ -78,6 +78,8 @@ type Tally struct {
 	Excused time.Duration `json:"excused,omitempty"`
 	// Strained is the time with answers that were neither prompt nor late.
 	Strained time.Duration `json:"strained,omitempty"`
+	// Crashes counts the starts of atoll that no announced stop came before.
+	Crashes int `json:"crashes,omitempty"`
 }
 
 func (t Tally) missed() time.Duration { return t.Late + t.Absent }

@@ -12,6 +12,8 @@ const (
 	recentLimit  = 10 * time.Second
 	longWindow   = 2 * time.Minute
 	longLimit    = 25 * time.Second
+	// So many crashes in longWindow are a crash loop, however quickly atoll is back: each refuses some requests.
+	crashLimit = 2
 
 	// An unfit server is so many times worse than the worst of its peers. Late answers are the noisier measure.
 	troubleFactor = 2
@@ -62,12 +64,13 @@ type views map[string]map[string]Record
 type comparison struct {
 	troubled, late, missed, away                time.Duration
 	peersHindered, peersUnprompt, peersUnusable time.Duration
+	crashes                                     int
 }
 
 // compare blames a server for late answers only as far as all observers agree, because an observer with a bad link
 // finds every server late. What a server says against itself needs only one witness.
 func (v views) compare(subject string, servers []Server, window func(Record) Tally) comparison {
-	c := comparison{late: longWindow, missed: longWindow, away: longWindow}
+	c := comparison{late: longWindow, missed: longWindow, away: longWindow, crashes: crashLimit}
 	for _, observer := range servers {
 		records, fresh := v[observer.Name]
 		if observer.Name == subject || !fresh {
@@ -78,6 +81,7 @@ func (v views) compare(subject string, servers []Server, window func(Record) Tal
 		c.late = min(c.late, own.Late)
 		c.missed = min(c.missed, own.missed())
 		c.away = min(c.away, own.missed()+own.Excused)
+		c.crashes = min(c.crashes, own.Crashes)
 		for _, peer := range servers {
 			if peer.Name == subject || peer.Name == observer.Name {
 				continue
@@ -144,7 +148,9 @@ func (v views) judge(subject string, servers []Server) (s Standing) {
 	}
 	missing := recent.worseAtAnswering(recent.missed, recentLimit)
 	repeatedly := long.late >= recentLimit // one absence adds only half of that
-	s.Impaired = (missing && repeatedly) ||
+	// A witness forgets what it has seen when it crashes itself, so a crash loop on all servers blames none.
+	crashLoop := long.crashes >= crashLimit
+	s.Impaired = crashLoop || (missing && repeatedly) ||
 		recent.worseAtWork(recentLimit) || long.worseAtWork(longLimit) || long.worseAtAnswering(long.late, longLimit)
 	s.Unfit = s.Impaired || missing
 	s.Sound = s.Sound && !s.Unfit

@@ -42,6 +42,7 @@ type peer struct {
 	trouble    Trouble // the last one, which may be over
 	troubleAt  time.Time
 	hungSince  time.Time
+	crashes    [crashLimit]time.Time // the latest first
 }
 
 // newPeer excuses a first absence, because servers start at different times after a power cut.
@@ -79,7 +80,7 @@ func (p *peer) noteAnswer(now time.Time, a Answer, ownDelay time.Duration) {
 	}
 	p.answers.set(p.asking, condition)
 	if a.Starting {
-		p.startingAt = now
+		p.noteStarting(now)
 	}
 	if !restarting {
 		p.excusedUntil = time.Time{}
@@ -91,6 +92,15 @@ func (p *peer) noteAnswer(now time.Time, a Answer, ownDelay time.Duration) {
 		statement.Trouble = a.Suspicion // confirmed, although its harm comes only in short fits
 	}
 	p.noteStatement(now, statement, ownDelay)
+}
+
+// noteStarting takes the first answer of a new process as proof of a crash, unless the restart is excused.
+func (p *peer) noteStarting(now time.Time) {
+	if !p.report.Starting && p.absence(now) == absent {
+		copy(p.crashes[1:], p.crashes[:])
+		p.crashes[0] = now
+	}
+	p.startingAt = now
 }
 
 func (p *peer) noteStatement(now time.Time, s Statement, ownDelay time.Duration) {
@@ -143,6 +153,11 @@ func (p *peer) tally(now time.Time, window time.Duration) (t Tally) {
 	}
 	answers.addTo(&t, now.Add(-window), now)
 	p.work.addTo(&t, now.Add(-window), now)
+	for _, at := range p.crashes {
+		if now.Sub(at) < window {
+			t.Crashes++
+		}
+	}
 	return t
 }
 

@@ -35,6 +35,18 @@ func lasting(f faults) func(context.Context, *model, *machine) {
 	}
 }
 
+// crashing kills atoll every 15 s.
+func crashing(down, startup time.Duration) func(context.Context, *model, *machine) {
+	return func(ctx context.Context, m *model, x *machine) {
+		for ctx.Err() == nil {
+			m.kill(x)
+			time.Sleep(down)
+			m.start(x, startup)
+			retry.Sleep(ctx, 15*s-down)
+		}
+	}
+}
+
 func sicknesses() []sickness {
 	return []sickness{
 		{"hung disk", "disk is slow", 18 * s, lasting(faults{flush: time.Hour})},
@@ -63,14 +75,8 @@ func sicknesses() []sickness {
 			m.set(x, faults{})
 			m.start(x, 5*s)
 		}},
-		{"crash loop", "atoll does not answer", 30 * s, func(ctx context.Context, m *model, x *machine) {
-			for ctx.Err() == nil {
-				m.kill(x)
-				time.Sleep(5 * s)
-				m.start(x, 3*s)
-				retry.Sleep(ctx, 10*s)
-			}
-		}},
+		{"crash loop", "atoll does not answer", 30 * s, crashing(5*s, 3*s)},
+		{"crash loop with quick starts", "atoll does not answer", 25 * s, crashing(s, 3*s)},
 		{"machine of which only the replicator answers, at times", "", 40 * s, lasting(faults{atollFrozen: true, replicatorStutters: true})},
 		{"disk that stalls in fits", "disk is slow", 130 * s, func(ctx context.Context, m *model, x *machine) {
 			for ctx.Err() == nil {
@@ -232,6 +238,43 @@ func TestOneCrashMovesNoPod(t *testing.T) {
 			t.Errorf("the database is on %s, and %v were killed", m.database().name, x.freezer.killed)
 		}
 	})
+}
+
+func TestRestartsThatAreNoCrashLoopMoveNoPod(t *testing.T) {
+	for name, restart := range map[string]func(m *model){
+		"announced restarts": func(m *model) {
+			x := m.database()
+			m.shutDown(x)
+			m.start(x, 3*s)
+		},
+		"crashes that are far apart": func(m *model) {
+			x := m.database()
+			m.kill(x)
+			m.start(x, 3*s)
+			time.Sleep(2 * time.Minute)
+		},
+		"crashes of every server in turn": func(m *model) {
+			for _, x := range m.machines {
+				m.kill(x)
+				m.start(x, 3*s)
+				time.Sleep(5 * s)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newModel(t, 1)
+				x := m.database()
+				for range 4 {
+					restart(m)
+					time.Sleep(10 * s)
+				}
+				if len(m.tainted()) > 0 || len(x.freezer.killed) > 0 || m.database() != x {
+					t.Errorf("%v are set aside, the database is on %s, and %v were killed", m.tainted(), m.database().name, x.freezer.killed)
+				}
+			})
+		})
+	}
 }
 
 func TestEachRelapseDoublesTheWait(t *testing.T) {
