@@ -27,6 +27,9 @@ type outsideStep struct {
 	Create, Apply, With wire.Manifest
 	Patch, Delete       string // Kind/name
 	As, Subresource     string
+	// The API server loads admission policies once a second, so these two steps wait until a dry run meets one.
+	AwaitMutated     *objectCheck // the creation of an object of the first release
+	AwaitUndeletable string       // Kind/name
 }
 
 type objectCheck struct {
@@ -79,13 +82,36 @@ func (p *play) named(name string) wire.Manifest {
 
 func (p *play) do(steps []outsideStep) {
 	for _, step := range steps {
-		var err error
-		p.eventually(fmt.Sprintf("%+v", step), func() bool { // a new kind, or the object to patch, may be yet to come
-			err = p.try(step)
-			return !apierrors.IsNotFound(err)
-		})
-		checktest.NoError(p.t, err)
+		switch {
+		case step.AwaitMutated != nil:
+			p.awaitMutated(*step.AwaitMutated)
+		case step.AwaitUndeletable != "":
+			p.awaitUndeletable(step.AwaitUndeletable)
+		default:
+			var err error
+			p.eventually(fmt.Sprintf("%+v", step), func() bool { // a new kind, or the object to patch, may be yet to come
+				err = p.try(step)
+				return !apierrors.IsNotFound(err)
+			})
+			checktest.NoError(p.t, err)
+		}
 	}
+}
+
+func (p *play) awaitMutated(c objectCheck) {
+	o := p.From[slices.IndexFunc(p.From, func(o wire.Manifest) bool { return kindAndName(o) == c.Object })]
+	client, _ := p.resource(o)
+	p.eventually("a policy mutates "+c.Object, func() bool {
+		admitted, err := client.Create(p.t.Context(), placed(o), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+		return err == nil && c.failure(admitted) == nil
+	})
+}
+
+func (p *play) awaitUndeletable(object string) {
+	client, name := p.resource(p.named(object))
+	p.eventually("a policy protects "+object, func() bool {
+		return apierrors.IsInvalid(client.Delete(p.t.Context(), name, metav1.DeleteOptions{DryRun: []string{metav1.DryRunAll}}))
+	})
 }
 
 func (p *play) try(step outsideStep) (err error) {

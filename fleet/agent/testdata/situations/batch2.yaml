@@ -310,6 +310,7 @@
   before:
     - {create: {apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicy, metadata: {name: NS-mirror}, spec: {reinvocationPolicy: Never, matchConstraints: {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: NS}}, resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [deployments]}]}, mutations: [{patchType: JSONPatch, jsonPatch: {expression: "[JSONPatch{op: 'replace', path: '/spec/template/spec/containers/0/image', value: object.spec.template.spec.containers[0].image.replace('shop.example/', 'mirror.example/')}]"}}]}}, as: kubectl-create}
     - {create: {apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicyBinding, metadata: {name: NS-mirror}, spec: {policyName: NS-mirror, matchResources: {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: NS}}}}}, as: kubectl-create}
+    - {awaitMutated: {object: Deployment/till, cel: "object.spec.template.spec.containers[0].image == 'mirror.example/till:1'"}}
   from:
     - {apiVersion: apps/v1, kind: Deployment, metadata: {name: till, namespace: NS}, spec: {selector: {matchLabels: {app: till}}, template: {metadata: {labels: {app: till}}, spec: {containers: [{name: main, image: 'shop.example/till:1'}]}}}}
   to:
