@@ -431,10 +431,27 @@ func (c *campaign) recoverOn(survivor *lab.Node) {
 	clear(c.hurt)
 }
 
+// awaitReportedBackups is needed after a claim's first backup: until the hub hears of one, a restore needs --empty.
+func (c *campaign) awaitReportedBackups() {
+	eventually(c.t, time.Minute, "the hub knows a backup of each claim", func() error {
+		site, err := c.atHub()
+		if err != nil || site.Status.Storage == nil {
+			return errors.Join(errors.New("the hub knows no volume"), err)
+		}
+		for _, v := range site.Status.Storage.Volumes {
+			if v.LastBackup == nil {
+				return fmt.Errorf("%s has none", v.Claim)
+			}
+		}
+		return nil
+	})
+}
+
 // restore burns the shop. Only sales after the backup that the command names may be lost.
 func (c *campaign) restore() {
 	c.awaitAssigned()
 	c.backUpNow(c.nodes[0])
+	c.awaitReportedBackups()
 	c.kill(c.nodes...)
 	for _, n := range c.nodes {
 		noError(c.t, n.Blank(c.t.Context()))
