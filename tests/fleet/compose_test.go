@@ -250,8 +250,10 @@ func (app importedApp) compareVolumes(t *testing.T, pod corev1.PodSpec, want *do
 			t.Errorf("%+v is not among %+v", v, mounts)
 			continue
 		}
-		if mounts[i].SubPath == "tree" { // a directory's placeholders, which the following mounts cover
-			i++
+		fileName := mounts[i].SubPath // of a single file, whose source already includes the name
+		isTree := fileName == "tree"
+		if isTree { // a directory's placeholders, which the following mounts cover
+			i, fileName = i+1, ""
 		}
 		got := pod.Volumes[slices.IndexFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == mounts[i].Name })]
 		switch {
@@ -264,7 +266,13 @@ func (app importedApp) compareVolumes(t *testing.T, pod corev1.PodSpec, want *do
 					object, items = "ConfigMap/"+source.ConfigMap.Name, source.ConfigMap.Items
 				}
 				for _, item := range items {
-					content, err := os.ReadFile(filepath.Join(v.Source, strings.TrimPrefix(item.Path, mounts[i].SubPath)))
+					covers := func(m corev1.VolumeMount) bool {
+						return m.Name == got.Name && m.SubPath == item.Path && m.MountPath == filepath.Join(v.Target, item.Path)
+					}
+					if isTree && !slices.ContainsFunc(mounts, covers) {
+						t.Errorf("%s of %s is not among %+v", item.Path, v.Source, mounts)
+					}
+					content, err := os.ReadFile(filepath.Join(v.Source, strings.TrimPrefix(item.Path, fileName)))
 					if text, isText := app.data[object+"/"+item.Key]; err != nil || (isText && text != string(content)) {
 						t.Errorf("%s of %s differs: %v", item.Path, v.Source, err)
 					}
