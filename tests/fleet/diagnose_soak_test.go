@@ -147,7 +147,8 @@ func TestDiagnose(t *testing.T) {
 		pids, err := n3.Processes()
 		noError(t, err)
 		firewall := fromOutside{t, pids[0]}
-		firewall.nft("-f", write(t, "table ip wall {\n chain guard {\n type filter hook forward priority 0; policy drop;\n }\n}\n"))
+		// atoll would admit the pods' traffic before a policy of drop, but it leaves a rule that names them.
+		firewall.nft("-f", write(t, "table ip wall {\n chain guard {\n type filter hook forward priority 0;\n ip daddr 10.42.0.0/16 drop\n }\n}\n"))
 		defer firewall.nft("delete", "table", "ip", "wall")
 		check(t, `^BROKEN: pod network\n.*on n1, n2, n4: n3 \S+ answers over the pod network, but its pods do not`, throughHub)
 

@@ -116,7 +116,7 @@ func (p PodNetworkFacts) assess(peers PeerFacts) Check {
 			try("allow the pod range and UDP 8472 (51820 with WireGuard) in the firewalls of both nodes, and compare their routes in network.txt")
 	case unforwarded != "":
 		return finding(Broken, "%s answers over the pod network, but its pods do not", unforwarded).
-			try("let that node's firewall forward the pod range; ufw, Docker and an nftables chain with `policy drop` stop it")
+			try("let that node's firewall forward the pod range; `sudo atoll check-config` there names the chain that drops it")
 	case len(peers.Peers) == 0:
 		return finding(OK, "this node forwards and has its address %s", p.Address)
 	case reached == "":
