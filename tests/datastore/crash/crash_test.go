@@ -247,6 +247,8 @@ func TestFullDisks(t *testing.T) {
 		t.Skip("disks of the members' own need root")
 	}
 	g := start(t, 3)
+	// At most 4 MB/s. A fast machine would otherwise fill the disks with history, and leave no room for a snapshot.
+	g.ledger.Pause = 60 * time.Millisecond
 	for range *cycles {
 		g.during(bulkBytes, func(ctx context.Context) {
 			full := g.random.Perm(3)[:1+g.random.IntN(3)]

@@ -17,6 +17,9 @@ import (
 
 // Ledger knows of every key what the store may hold.
 type Ledger struct {
+	// Pause is how long each writer waits between two writes.
+	Pause time.Duration
+
 	mu   sync.Mutex
 	keys map[string]entry
 	last int // number of the newest key
@@ -89,6 +92,7 @@ func (l *Ledger) write(ctx context.Context, client *clientv3.Client, size int) {
 		if err != nil {
 			keys[i] = l.newKey()
 		}
+		time.Sleep(l.Pause)
 	}
 }
 
