@@ -30,6 +30,9 @@ const (
 	diskMB      = 400
 	valueBytes  = 2000
 	bulkBytes   = 60_000
+	// bulkPause limits bulk writes to 4 MB/s. A fast machine would otherwise fill the disks with history, and leave no
+	// room for a snapshot.
+	bulkPause = 60 * time.Millisecond
 )
 
 // group is members on disks of their own, with what was written to them.
@@ -247,8 +250,7 @@ func TestFullDisks(t *testing.T) {
 		t.Skip("disks of the members' own need root")
 	}
 	g := start(t, 3)
-	// At most 4 MB/s. A fast machine would otherwise fill the disks with history, and leave no room for a snapshot.
-	g.ledger.Pause = 60 * time.Millisecond
+	g.ledger.Pause = bulkPause
 	for range *cycles {
 		g.during(bulkBytes, func(ctx context.Context) {
 			full := g.random.Perm(3)[:1+g.random.IntN(3)]
@@ -326,12 +328,12 @@ func (g *group) failPoint(label string, count int) (reached bool) {
 	if strings.HasPrefix(label, "datastore:repair") {
 		g.loseState(target)
 	}
-	behind := time.Second
 	if strings.Contains(label, "install") || strings.Contains(label, "received") || strings.Contains(label, "release") {
-		behind = 4 * time.Second // so far that the log does not reach back
+		g.outrunLog(other)
 	}
+	g.ledger.Pause = bulkPause
 	g.during(bulkBytes, func(ctx context.Context) {
-		time.Sleep(behind)
+		time.Sleep(time.Second)
 		g.compact(ctx, other)
 		if err := target.Start("--crash-at", fmt.Sprintf("%s:%d", label, count)); err != nil {
 			g.Fatal(err)
@@ -359,6 +361,30 @@ func (g *group) failPoint(label string, count int) (reached bool) {
 	}
 	g.up()
 	return reached
+}
+
+// outrunLog writes more than a leader keeps for slow members, so that a member that is down needs a snapshot.
+func (g *group) outrunLog(through *cluster.Member) {
+	g.Helper()
+	ctx, cancel := context.WithTimeout(g.Context(), readyWithin)
+	defer cancel()
+	client, err := through.Client()
+	if err != nil {
+		g.Fatal(err)
+	}
+	defer client.Close()
+	value := strings.Repeat("x", 1<<20)
+	for written := 0; written < 40; {
+		try, stop := context.WithTimeout(ctx, 5*time.Second)
+		_, err := client.Put(try, "bulk/behind", value) // fails while the others replace a leader that was killed
+		stop()
+		switch {
+		case err == nil:
+			written++
+		case ctx.Err() != nil:
+			g.Fatal(err)
+		}
+	}
 }
 
 // loseState removes the state of a member that does not run, but for its log: it has to fetch it from another one.
