@@ -147,7 +147,7 @@ func (s *States) Set(app wire.AppStatus) {
 func (s *States) Expect(apps []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.wanted, s.begun = apps, true
+	s.wanted, s.begun = slices.Clone(apps), true
 	pace.Poke(s.Changed)
 }
 

@@ -43,3 +43,18 @@ func TestStatesAreSentWhenTheyChange(t *testing.T) {
 		t.Errorf("all are %v", apps)
 	}
 }
+
+// The worker filters its list of apps in place after it has called Expect. An empty name among the expected apps would
+// stop the next full report, the site's history and a move to another hub.
+func TestExpectedAppsOutliveTheCallersList(t *testing.T) {
+	s := NewStates()
+	apps := []string{"db", "settings", "till"}
+	s.Expect(apps)
+	for _, name := range apps {
+		s.Set(wire.AppStatus{Name: name, State: wire.StateHealthy})
+	}
+	clear(apps)
+	if !s.Whole() {
+		t.Errorf("every app has a state, but the expected apps are %q", s.wanted)
+	}
+}
