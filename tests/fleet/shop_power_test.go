@@ -76,10 +76,13 @@ func (s *poweredShop) installUPS() {
 	s.awaitTrading(shopName)
 }
 
-// drainBattery returns when PostgreSQL has exited with status 0.
+// drainBattery returns when PostgreSQL has exited with status 0. From the second stop on, the kubelet may report its
+// restart backoff as the container's state, and the exit as the last state.
 func (s *poweredShop) drainBattery() {
 	s.setUPS("OB LB")
-	s.awaitScript(s.nodes[0], "atoll kubectl -n shop get pod db-0 | grep Completed")
+	const states = "{range .status.containerStatuses[*]}{.state.*.reason},{.lastState.terminated.reason}{end}"
+	s.awaitScript(s.nodes[0], "atoll kubectl -n shop get pod db-0 -o 'jsonpath="+states+"' | "+
+		"grep -e ^Completed, -e ^CrashLoopBackOff,Completed")
 	s.logf("PostgreSQL has stopped")
 }
 

@@ -21,3 +21,16 @@ func TestHardware(t *testing.T) {
 		}
 	}
 }
+
+func TestLowBatteryIsTheOnlyCauseOfStoppedApps(t *testing.T) {
+	const exits = "container db keeps exiting (Completed, exit code 0)"
+	for _, low := range []bool{true, false} {
+		v := trade.Decide(trade.Facts{
+			Hardware: trade.Hardware{OnBattery: true, LowBattery: low},
+			Apps:     []trade.App{{Name: "db", Need: trade.Needed, Why: exits}},
+		})
+		if !strings.Contains(v.Text(), "db is not running") || strings.Contains(v.Text(), exits) == low {
+			t.Errorf("with a low battery = %v, the verdict says %q", low, v.Text())
+		}
+	}
+}

@@ -220,7 +220,8 @@ func (f Facts) appReasons() (out []reason) {
 			r.Names, r.Started = append(r.Names, a.Name), r.Started && a.Started
 		}
 		r.Text = prose.List(r.Names) + prose.Pick(len(down), " is not running", " are not running")
-		if first.Why != "" {
+		// The kubelet takes a container that a low battery stops for the second time for one that keeps exiting.
+		if first.Why != "" && !f.Hardware.LowBattery {
 			r.Text += ": " + prose.Pick(len(down), "", first.Name+": ") + first.Why
 		}
 		r.Remedy = fmt.Sprintf("see `kubectl -n %s describe %s`; if a release caused this, undo the release", first.Namespace, first.Object)
