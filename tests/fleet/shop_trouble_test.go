@@ -46,13 +46,15 @@ func TestShopCommonTrouble(t *testing.T) {
 			s.awaitSound(nil)
 			s.awaitFailoverReady()
 			before := s.awaitLayout()
+			began := time.Now()
 			end := c.begin(s)
 			defer func() {
 				if err := end(); err != nil {
 					t.Error(err)
 				}
-				if t.Failed() {
-					s.keepLogs(fmt.Sprintln("no sales for", s.sales.outages(time.Time{})))
+				// Refused sales do not fail this test, but only the logs can tell whether the trouble explains them.
+				if t.Failed() || len(s.sales.refused(began)) > 0 {
+					s.keepLogs(fmt.Sprintln("no sales for", s.sales.outages(began)))
 				}
 			}()
 			if c.drains {
