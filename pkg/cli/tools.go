@@ -7,9 +7,11 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -34,6 +36,8 @@ func kubectlCommand(s Streams) *cli.Command {
 		Usage:           "run kubectl against this site's Kubernetes API",
 		SkipFlagParsing: true,
 		Action: func(c *cli.Context) error {
+			// Most of kubectl's requests ignore the context, so while main catches these signals, nothing would end them.
+			signal.Reset(syscall.SIGINT, syscall.SIGTERM)
 			// kubectl reads os.Args and the environment itself.
 			args := c.Args().Slice()
 			os.Args = append([]string{"kubectl"}, args...)
