@@ -39,7 +39,8 @@ type Guard struct {
 	// Spared, if set, reports whether a pod is needed to trade. It must not block.
 	Spared func(podUID string) bool
 
-	reported string // ID of the last victim, which may take several checks to die
+	reported   string // ID of the last victim, which may take several checks to die
+	swapWarned bool
 }
 
 // Run checks the memory until ctx ends.
@@ -54,6 +55,9 @@ func (g *Guard) Check() time.Duration {
 	info := g.read("proc/meminfo")
 	if !strings.Contains(info, "MemAvailable:") {
 		return latest
+	}
+	if numberAfter(info, "SwapTotal:") > 0 {
+		g.forbidSwap()
 	}
 	available := numberAfter(info, "MemAvailable:")
 	if available >= floorKiB {

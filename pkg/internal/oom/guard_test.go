@@ -18,6 +18,7 @@ const (
 	leakDir = "sys/fs/cgroup" + leakV2
 
 	lowWithSwap = "MemTotal: 2097152 kB\nMemAvailable: 50000 kB\nSwapFree: 900000 kB\n"
+	inService   = "0::/system.slice/atoll.service\n"
 )
 
 type files map[string]string
@@ -84,6 +85,9 @@ func TestGuardChoosesAContainer(t *testing.T) {
 			"proc/meminfo": lowWithSwap, leakDir + "/memory.swap.max": "500000000", leakDir + "/memory.swap.current": "490000000",
 		}},
 		{name: "larger host software can swap", changes: files{"proc/meminfo": lowWithSwap, "proc/2/status": "RssAnon: 900000 kB"}},
+		{name: "a host update in atoll's service cannot swap", want: leak, changes: files{
+			"proc/meminfo": lowWithSwap, "proc/2/status": "RssAnon: 900000 kB", "proc/2/cgroup": inService, "proc/self/cgroup": inService,
+		}},
 		{name: "a request covers the use", changes: files{"proc/4/oom_score_adj": "600", "proc/5/oom_score_adj": "600"}, want: till},
 		{name: "only small containers", changes: files{leakDir + "/memory.stat": "anon 30000000", "proc/6/status": ""}},
 		{name: "a needed pod that is merely the largest", spared: []string{"12-34"}, want: till},
@@ -134,4 +138,25 @@ func TestGuardReportsNoFailedKill(t *testing.T) {
 		Report: func(k oom.Kill) { t.Errorf("reported %+v", k) }, Log: slog.New(slog.DiscardHandler),
 	}
 	g.Check()
+}
+
+func TestGuardKeepsItsServiceOutOfSwap(t *testing.T) {
+	for _, row := range []struct{ name, cgroup, swapTotal, limit, want string }{
+		{"a service", "/system.slice/atoll.service", "1000", "max\n", "0"},
+		{"no swap", "/system.slice/atoll.service", "0", "max\n", "max\n"},
+		{"the owner's limit", "/system.slice/atoll.service", "1000", "4096\n", "4096\n"},
+		{"a login session", "/user.slice/session-1.scope", "1000", "max\n", "max\n"},
+	} {
+		limitFile := "sys/fs/cgroup" + row.cgroup + "/memory.swap.max"
+		g := oom.Guard{Root: files{
+			"proc/meminfo":     "MemAvailable: 900000 kB\nSwapTotal: " + row.swapTotal + " kB\n",
+			"proc/self/cgroup": "0::" + row.cgroup + "\n",
+			limitFile:          row.limit,
+		}.write(t)}
+		g.Check()
+		got, err := os.ReadFile(filepath.Join(g.Root, limitFile))
+		if err != nil || string(got) != row.want {
+			t.Errorf("%s: memory.swap.max is %q, want %q: %v", row.name, got, row.want, err)
+		}
+	}
 }

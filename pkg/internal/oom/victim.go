@@ -78,6 +78,7 @@ func (c *container) parentsFirst() []int {
 func (g *Guard) scan() usage {
 	u := usage{containers: map[cgroup]*container{}}
 	own := g.cgroupOf("self")                               // atoll may itself run in a pod
+	service := g.serviceOf("self")                          // which forbidSwap keeps out of swap
 	entries, _ := os.ReadDir(filepath.Join(g.Root, "proc")) // a partial list will do
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
@@ -87,7 +88,8 @@ func (g *Guard) scan() usage {
 		group, status := g.cgroupOf(e.Name()), g.read("proc", e.Name(), "status")
 		adjust, usedKiB := numberAfter(g.read("proc", e.Name(), "oom_score_adj"), ""), numberAfter(status, "RssAnon:")
 		if group.id == "" || group == own {
-			if adjust > Protected+1 { // swapping atoll or the shims, which are one above, is the stall to prevent
+			// Swapping atoll or the shims, which are one above, is the stall to prevent.
+			if adjust > Protected+1 && (service == "" || g.serviceOf(e.Name()) != service) {
 				u.hostKiB += usedKiB
 			}
 			continue

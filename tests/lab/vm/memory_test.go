@@ -101,7 +101,8 @@ func TestLeakingPod(t *testing.T) {
 		expect(t, s.agent, "! grep -i pid /var/lib/atoll/agent/etc/kubelet.yaml && cat /sys/fs/cgroup/kubepods.slice/pids.max", "1200\n")
 		t.Run("memory", func(t *testing.T) { s.guardEndsLeak(t, "unreserved") })
 		t.Run("swap", func(t *testing.T) {
-			expect(t, s.agent, "fallocate -l 1G /swap && mkswap /swap && swapon /swap", "")
+			// With the default swappiness, it is a matter of chance whether the kernel swaps atoll or drops the page cache.
+			expect(t, s.agent, "fallocate -l 1G /swap && mkswap /swap && swapon /swap && echo 200 >/proc/sys/vm/swappiness", "")
 			s.guardEndsLeak(t, "swap")
 		})
 	})
