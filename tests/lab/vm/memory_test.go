@@ -119,7 +119,8 @@ func (s leakSite) awaitUnallocatable(t *testing.T, mib int) {
 func (s leakSite) guardEndsLeak(t *testing.T, pod string) {
 	const counter = "grep oom_kill /proc/vmstat"
 	before := expect(t, s.agent, counter, "")
-	s.survivesLeak(t, pod, "137 OOMKilled")
+	// containerd says Error if systemd removes the cgroup first. The kernel's counter shows who killed in either case.
+	s.survivesLeak(t, pod, "137 (OOMKilled|Error)")
 	report := "killed container app of pod default/" + pod
 	s.await(t, "atoll kubectl get events --field-selector reason=NodeOutOfMemory", report)
 	t.Log(expect(t, s.agent, "atoll status", report))
