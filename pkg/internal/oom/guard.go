@@ -45,6 +45,7 @@ type Guard struct {
 
 // Run checks the memory until ctx ends.
 func (g *Guard) Run(ctx context.Context) {
+	g.unthrottlePods() // the previous process may have ended during a scan
 	for retry.Sleep(ctx, g.Check()) {
 	}
 }
@@ -63,6 +64,8 @@ func (g *Guard) Check() time.Duration {
 	if available >= floorKiB {
 		return min(max(time.Second/leakKiBPerSecond*time.Duration(available-floorKiB), soonest), latest)
 	}
+	g.throttlePods()
+	defer g.unthrottlePods()
 	victim := g.scan().victim(numberAfter(info, "MemTotal:"), numberAfter(info, "SwapFree:"))
 	// The scan is slow on a starving machine, and the kernel or the kubelet may have ended the leak meanwhile.
 	if victim != nil && numberAfter(g.read("proc/meminfo"), "MemAvailable:") < floorKiB {

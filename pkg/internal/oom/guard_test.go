@@ -1,6 +1,7 @@
 package oom_test
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -158,5 +159,33 @@ func TestGuardKeepsItsServiceOutOfSwap(t *testing.T) {
 		if err != nil || string(got) != row.want {
 			t.Errorf("%s: memory.swap.max is %q, want %q: %v", row.name, got, row.want, err)
 		}
+	}
+}
+
+func TestGuardThrottlesPodsOnlyWhileItChooses(t *testing.T) {
+	const pods = "sys/fs/cgroup/kubepods.slice/"
+	f := starvingMachine(false)
+	f[pods+"memory.current"], f[pods+"memory.high"] = "734003200\n", "max\n"
+	g := oom.Guard{Root: f.write(t), Signal: func(int) error { return nil }, Report: func(oom.Kill) {}}
+	limit := func() string {
+		text, _ := os.ReadFile(filepath.Join(g.Root, pods, "memory.high"))
+		return string(text)
+	}
+	var during string
+	g.Spared = func(string) bool {
+		during = limit()
+		return false
+	}
+	g.Check()
+	if during != "734003200" || limit() != "max" {
+		t.Errorf("memory.high was %q during the scan, and is %q after it", during, limit())
+	}
+
+	g.Root = files{pods + "memory.high": "734003200\n"}.write(t)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	g.Run(ended)
+	if limit() != "max" {
+		t.Errorf("a new guard has left the limit %q of a crashed one", limit())
 	}
 }

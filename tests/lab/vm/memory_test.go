@@ -49,6 +49,9 @@ echo 1200 >/proc/sys/kernel/threads-max
 printf '[Manager]\nDefaultTasksMax=infinity\n' >/etc/systemd/system.conf.d/tasks.conf
 systemctl daemon-reload`
 
+	// With as many processes as a full node has, the guard's search for a victim is slower than the leak.
+	crowd = `for i in $(seq 400); do /opt/busybox sleep 1d </dev/null >/dev/null 2>&1 & done`
+
 	// An earlier release leaves the same unit, no limits and an unprotected proxy. Eviction is off because an emulated
 	// leak is so slow that the kubelet would often come before the guard.
 	asUpgraded = `set -e
@@ -99,6 +102,7 @@ func TestLeakingPod(t *testing.T) {
 		expect(t, s.agent, asUpgraded, "")
 		s.awaitUnallocatable(t, 0)
 		expect(t, s.agent, "! grep -i pid /var/lib/atoll/agent/etc/kubelet.yaml && cat /sys/fs/cgroup/kubepods.slice/pids.max", "1200\n")
+		expect(t, s.agent, crowd, "")
 		t.Run("memory", func(t *testing.T) { s.guardEndsLeak(t, "unreserved") })
 		t.Run("swap", func(t *testing.T) {
 			// With the default swappiness, it is a matter of chance whether the kernel swaps atoll or drops the page cache.
