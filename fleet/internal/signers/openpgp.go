@@ -23,7 +23,8 @@ import (
 const clockSkew = 5 * time.Minute
 
 // addPGP reads one armored block. openpgp.ReadArmoredKeyRing would skip the keys that it cannot read.
-func (l *List) addPGP(armored string) error {
+func (l *List) addPGP(armored string) (err error) {
+	defer refuseOnPanic(&err, "the OpenPGP key cannot be read: a packet is damaged")
 	block, err := armor.Decode(strings.NewReader(armored))
 	if err != nil {
 		return errors.New("the OpenPGP key's armor is damaged")
@@ -41,6 +42,14 @@ func (l *List) addPGP(armored string) error {
 			return remedy.Wrap(fmt.Errorf("%s is listed twice", pgpName(entity)), "keep only the newest export")
 		}
 		l.pgp = append(l.pgp, entity)
+	}
+}
+
+// refuseOnPanic must be deferred. The library panics on some damaged packets, such as those with an empty subpacket, and
+// a signature is read before anything is known about its author.
+func refuseOnPanic(err *error, message string) {
+	if recover() != nil {
+		*err = errors.New(message)
 	}
 }
 
@@ -67,7 +76,8 @@ func pgpDefect(entity *openpgp.Entity, now time.Time) string {
 	return "whose signing subkey is missing, expired or revoked"
 }
 
-func (l *List) verifyPGP(signature, signed []byte, now time.Time) (string, error) {
+func (l *List) verifyPGP(signature, signed []byte, now time.Time) (_ string, err error) {
+	defer refuseOnPanic(&err, "its OpenPGP signature cannot be read")
 	sig, body, err := readPGPSignature(signature)
 	if err != nil {
 		return "", errors.New("its OpenPGP signature cannot be read")
