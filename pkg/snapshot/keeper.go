@@ -71,8 +71,13 @@ func (*Keeper) Name() string { return "snapshots" }
 func (k *Keeper) Run(ctx context.Context, ready func()) error {
 	ready()
 	defer k.awaitErrands()
+	// Without quorum no round gets as far as the directory, and Problems must still name the newest snapshot.
+	infos, err := k.cfg.Maker.Folder.List(ctx)
+	if err != nil {
+		k.log.Warn("snapshots", "err", err)
+	}
 	k.mu.Lock()
-	k.started = k.cfg.Now()
+	k.started, k.newest = k.cfg.Now(), last(infos, k.cfg.Now())
 	k.mu.Unlock()
 	var p past
 	ticker := time.NewTicker(lookEvery)
@@ -209,8 +214,9 @@ func (k *Keeper) Problems() []error {
 		out = append(out, remedy.Wrap(fmt.Errorf("the last snapshot failed: %w", k.saveErr), "free space on the disk if it is full; `atoll snapshot save` tries again at once"))
 	}
 	out = append(out, k.placeProblems()...)
-	if k.cfg.Schedule.Missed(k.newest, k.started, k.cfg.Now()) && k.saveErr == nil {
-		out = append(out, remedy.Wrap(fmt.Errorf("the newest snapshot is of %s", day(k.newest)), "check that the site has quorum: `atoll status`"))
+	began := !k.started.IsZero() // Run waits for the datastore, and the status is read before that
+	if began && k.cfg.Schedule.Missed(k.newest, k.started, k.cfg.Now()) && k.saveErr == nil {
+		out = append(out, remedy.Wrap(overdue(k.newest), "check that the site has quorum: `atoll status`"))
 	}
 	return out
 }
@@ -226,11 +232,11 @@ func (k *Keeper) Notes() []error {
 		"keep what `sudo atoll snapshot key` prints away from the site, or name a key of your own with --snapshot-recipient")}
 }
 
-func day(t time.Time) string {
-	if t.IsZero() {
-		return "never"
+func overdue(newest time.Time) error {
+	if newest.IsZero() {
+		return errors.New("this server has no scheduled snapshot")
 	}
-	return t.UTC().Format(time.DateTime)
+	return fmt.Errorf("the newest snapshot is of %s", newest.UTC().Format(time.DateTime))
 }
 
 // last returns when the newest scheduled one was made. One of the future says nothing: a clock was wrong, then or now.
