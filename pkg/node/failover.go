@@ -33,6 +33,7 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 	site.fitness = liveness.NewFitness(liveness.FitnessConfig{
 		Node: n.cfg.NodeName, Address: n.addr, Store: site.store, Nodes: w.Nodes, Peers: site.box.Transfers(), Log: n.log,
 		DataDir: n.cfg.DataDir, VolumeDir: n.paths.Volumes, RuntimeSocket: ContainerdSocket, Fence: fence, Volumes: n.volumes,
+		Movable: movable,
 	})
 	n.fitness.Store(site.fitness)
 	n.trouble(site.fitness.Problems)

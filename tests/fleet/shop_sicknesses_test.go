@@ -92,6 +92,9 @@ func sicknesses() []sickness {
 		{name: "link-one-peer", says: "cable|switch|firewall", begin: (*patient).losePeer, names: func(p *patient) []string {
 			return []string{p.node.Hostname(), p.peer.Hostname()}
 		}},
+		{name: "link-followers", says: "switch|firewall", begin: (*patient).separateFollowers, names: func(*patient) []string {
+			return []string{"set aside"} // either follower may be
+		}},
 		{name: "ip-taken", says: "uses its IP address", begin: func(p *patient) { p.takeAddress(p.node.Address()) }, lasts: 45 * time.Second, hearsNobody: true},
 		{name: "vip-taken", says: "uses the virtual IP", begin: func(p *patient) { p.takeAddress(p.vip) }, incurable: true, names: func(p *patient) []string {
 			return []string{p.vip.String()}
@@ -204,8 +207,13 @@ func (p *patient) flap() {
 	})
 }
 
-func (p *patient) losePeer() {
-	for _, n := range []*lab.Node{p.node, p.peer} {
+func (p *patient) losePeer() { p.separate(p.node, p.peer) }
+
+// separateFollowers leaves both with their leader, so that no fence notices.
+func (p *patient) separateFollowers() { p.separate(p.others(p.awaitLayout().leader)...) }
+
+func (p *patient) separate(nodes ...*lab.Node) {
+	for _, n := range nodes {
 		p.cause(n.SetIsolated(true), func() error { return n.SetIsolated(false) })
 	}
 }

@@ -59,6 +59,7 @@ var longForms = map[string][]slice{
 		{name: ":cpu-throttled", minutes: 18, only: "^(cpu-throttled|link-loss)$"},
 		{name: ":link-deaf", minutes: 18, only: "^(link-deaf|link-flap)$"},
 		{name: ":link-one-peer", minutes: 18, only: "^(link-one-peer|ip-taken)$"},
+		{name: ":link-followers", minutes: 10, only: "^link-followers$"},
 		{name: ":vip-taken", minutes: 18, only: "^(vip-taken|hog-cpu)$"},
 		{name: ":hog-log", minutes: 18, only: "^(hog-log|hog-emptydir)$"},
 		{name: ":hog-disk", minutes: 18, only: "^(hog-disk|hog-connections)$"},

@@ -29,6 +29,7 @@ type Server struct {
 	Name string
 	// Spare is set if the owner keeps pods off the server, so that its slow disk excuses no other server's.
 	Spare bool
+	Leads bool
 	// Aside is set while the server is set aside, and Order once its pods must stop.
 	Aside bool
 	Order Order

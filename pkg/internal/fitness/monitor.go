@@ -35,6 +35,8 @@ type Config struct {
 	AskReplicator func(ctx context.Context, server string, order Order) (Statement, error)
 	// Stop carries out an order on this server, and reports whether none of its pods runs any more.
 	Stop func(Order) bool
+	// StatefulPods counts the pods that an order would stop on a server, and must not block.
+	StatefulPods func(server string) int
 
 	// Disks come before Services in a report. Services count only between Started and Stopping.
 	Disks, Services []*Check

@@ -103,11 +103,15 @@ func (m *Monitor) Standings() map[string]Standing {
 			v[name] = p.report.Records
 		}
 	}
+	loser, cut := v.loserOfCut(m.servers, m.cfg.StatefulPods)
 	standings := map[string]Standing{}
 	for _, server := range m.servers {
 		s := Standing{Exempt: true}
 		if !exempt {
 			s = v.judge(server.Name, m.servers)
+		}
+		if !exempt && !s.Unfit && server.Name == loser {
+			s.Unfit, s.Impaired, s.Sound, s.Trouble = true, true, false, cut
 		}
 		p := m.peers[server.Name]
 		if p != nil && !p.hungSince.IsZero() {

@@ -32,6 +32,7 @@ type faults struct {
 	flush, cpu       time.Duration // what a flush takes, and how long work waits for the CPU, on average
 	diskFails        bool
 	loss             float64 // at its port, in each direction
+	cutFrom          string  // the one machine that it cannot reach
 	atollFrozen      bool
 	replicatorFrozen bool
 	replicatorGone   bool
@@ -175,6 +176,8 @@ func (m *model) exchange(ctx context.Context, topic string, from, to *machine) (
 	if a.off || b.off {
 		took = time.Hour
 	}
+	m.await(ctx, from, func(f faults) bool { return f.cutFrom == to.name })
+	m.await(ctx, to, func(f faults) bool { return f.cutFrom == from.name })
 	return retransmitted, retry.Sleep(ctx, took)
 }
 
@@ -255,9 +258,17 @@ func (m *model) newMonitor(x *machine, fence *failover.Fence) *fitness.Monitor {
 		Servers: func() (servers []fitness.Server) {
 			for _, other := range m.machines {
 				node := m.node(other)
-				servers = append(servers, fitness.Server{Name: other.name, Aside: unfit.Aside(node), Order: unfit.Of(node).Order})
+				servers = append(servers, fitness.Server{
+					Name: other.name, Leads: m.leader() == other, Aside: unfit.Aside(node), Order: unfit.Of(node).Order,
+				})
 			}
 			return servers
+		},
+		StatefulPods: func(name string) int {
+			if m.database().name == name {
+				return 1
+			}
+			return 0
 		},
 		Ask: func(ctx context.Context, name string) (fitness.Answer, error) { return m.ask(ctx, x, m.machine(name)) },
 		AskReplicator: func(ctx context.Context, name string, order fitness.Order) (fitness.Statement, error) {

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
 	corelisters "k8s.io/client-go/listers/core/v1"
 
 	"github.com/atollhq/atoll/internal/loop"
@@ -42,6 +43,7 @@ type FitnessConfig struct {
 	Peers   *http.Client // of its own, so that no transfer delays an answer
 	Fence   *failover.Fence
 	Volumes *controller.Controller
+	Movable func(node string) ([]types.UID, error)
 	Log     *slog.Logger
 
 	DataDir, VolumeDir, RuntimeSocket string
@@ -73,6 +75,10 @@ func NewFitness(cfg FitnessConfig) *Fitness {
 		Self: cfg.Node, Servers: f.servers, Quorum: func() bool { return cfg.Store.LeaderID() != 0 },
 		Ask: func(ctx context.Context, server string) (fitness.Answer, error) {
 			return fitness.Fetch(ctx, cfg.Peers, (*f.members.Load())[server].url)
+		},
+		StatefulPods: func(server string) int {
+			pods, _ := cfg.Movable(server) // listers do not fail
+			return len(pods)
 		},
 		AskReplicator: cfg.Volumes.AskReplicator, Stop: cfg.Fence.Stop, Suspicion: f.address.suspicion, Compute: fitness.Compute,
 		Disks: disks, Services: []*fitness.Check{runtimeCheck(cfg.RuntimeSocket), cfg.Fence.Check(), cfg.Volumes.Check()},
@@ -121,7 +127,7 @@ func (f *Fitness) servers() (servers []fitness.Server) {
 	}
 	f.members.Store(&members)
 	for _, name := range slices.Sorted(maps.Keys(members)) {
-		s := fitness.Server{Name: name}
+		s := fitness.Server{Name: name, Leads: members[name].id == f.cfg.Store.LeaderID()}
 		node, err := f.cfg.Nodes.Get(name)
 		if err == nil {
 			s.Spare, s.Aside, s.Order = unfit.Spare(node), unfit.Aside(node), unfit.Of(node).Order
