@@ -85,6 +85,8 @@ func (p *parser) yaml(data []byte) {
 		p.fail(0, bad.Line, "", bad.Err(""))
 		return
 	}
+	// In YAML a carriage return alone ends a line too. If split missed that, only the first document would be read.
+	data = []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data)))
 	for i, part := range split(data) {
 		var raw []byte
 		err := yamlfile.Guard(part.text, func() (err error) {

@@ -123,9 +123,18 @@ func TestCarriedManifestsParse(t *testing.T) {
 	}
 }
 
+func TestParseReadsAllDocumentsWithAnyLineEnd(t *testing.T) {
+	for _, end := range []string{"\n", "\r\n", "\r"} {
+		docs, errs := deploy.Parse("a.yaml", []byte(strings.ReplaceAll(cm("a")+"---\n"+cm("b"), "\n", end)))
+		if len(docs) != 2 || len(errs) != 0 {
+			t.Errorf("with %q: %d documents, errors %v", end, len(docs), errs)
+		}
+	}
+}
+
 // Whatever the text: no panic, no half results, and places that exist.
 func FuzzParse(f *testing.F) {
-	for _, seed := range []string{cm("a"), cm("a") + "---\n" + cm("b"), "--- {}\n...\n", "%YAML 1.2\n---\n", "a: |\n  ---\n---\r\nb: 1", "&a [*a, *a]", "- \xff", "---", "----\n--- \n", "{\"a\":1}{"} {
+	for _, seed := range []string{cm("a"), cm("a") + "---\n" + cm("b"), "--- {}\n...\n", "%YAML 1.2\n---\n", "a: |\n  ---\n---\r\nb: 1", "&a [*a, *a]", "- \xff", "---", "----\n--- \n", "{\"a\":1}{", "- =\n-   -\r--"} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -137,7 +146,10 @@ func FuzzParse(f *testing.F) {
 			if len(docs) > 0 && len(errs) > 0 {
 				t.Errorf("documents and errors: %v", errs)
 			}
-			lines := bytes.Count(data, []byte("\n")) + 1
+			lines := 1
+			for _, end := range []string{"\n", "\r", "\u0085", "\u2028", "\u2029"} { // the YAML library counts all of these
+				lines += bytes.Count(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")), []byte(end))
+			}
 			for _, d := range docs {
 				if d.Line < 1 || d.Line > lines || d.Object.GetName() == "" || d.Object.GetKind() == "" {
 					t.Errorf("document %+v", d)
