@@ -240,7 +240,10 @@ func (m *model) newMonitor(x *machine, fence *failover.Fence) *fitness.Monitor {
 	disk.Work = func(ctx context.Context) fitness.Trouble {
 		m.await(ctx, x, func(f faults) bool { return f.flush >= time.Hour })
 		f := m.faultsOf(x)
-		retry.Sleep(ctx, m.around("flush on "+x.name, f.flush))
+		// Go's race detector can crash when two timers of zero length fire at once in a synctest bubble.
+		if f.flush > 0 {
+			retry.Sleep(ctx, m.around("flush on "+x.name, f.flush))
+		}
 		return diskTrouble(faults{diskFails: f.diskFails})
 	}
 	replicator := &fitness.Check{Within: 2 * s, Late: fitness.Trouble{Cause: "its replicator hangs", Symptom: true}}
