@@ -4,7 +4,7 @@
 #   docker build --output dist --build-arg GOARCH=arm64 .     for another
 #
 # Debian packages come from a snapshot of the archive, so that the day of the build does not matter.
-FROM golang:1.26.12-bookworm AS build
+FROM golang:1.27.5-bookworm AS build
 ARG GOARCH
 ARG SNAPSHOT=20261101T000000Z
 RUN printf 'Types: deb\nURIs: http://snapshot.debian.org/archive/%s/%s\nSuites: %s\nComponents: main\nSigned-By: /usr/share/keyrings/debian-archive-keyring.gpg\nCheck-Valid-Until: no\n\n' \

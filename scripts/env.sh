@@ -14,7 +14,7 @@ GO_FLAGS=(-tags "$GO_TAGS" -trimpath -buildvcs=false)
 GO_WANTED=$(awk '$1 == "go" || $1 == "toolchain" { v = $2 } END { sub(/^go/, "", v); print v }' "$ROOT/go.mod")
 go_env() { (cd / && GOTOOLCHAIN=local exec go env "$1") 2>/dev/null || true; } # outside of any module
 HOST_ARCH=$(go_env GOHOSTARCH)
-GO_HERE=$(go_env GOVERSION) # "go1.26.8"
+GO_HERE=$(go_env GOVERSION) # "go1.27.5"
 GO_HERE=${GO_HERE##*go}
 GOARCH=${GOARCH:-$HOST_ARCH}
 

@@ -22,6 +22,9 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: scripts/tools/package.json
       - run: sudo -E env "PATH=$PATH" .ci/run
       - name: Return what root wrote to the runner
         if: always()

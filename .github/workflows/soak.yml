@@ -20,6 +20,9 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: scripts/tools/package.json
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo -E env "PATH=$PATH" make soak FOR=4h
         timeout-minutes: 340

@@ -31,7 +31,7 @@ func BuiltAt() time.Time {
 // GoVersion returns the version of Go that atoll was built with.
 func GoVersion() string { return runtime.Version() }
 
-// String returns one line for people: "atoll v0.3.0 (commit abc1234, go1.26.8, linux/amd64)".
+// String returns one line for people: "atoll v0.3.0 (commit abc1234, go1.27.5, linux/amd64)".
 func String() string {
 	commit := Commit
 	if len(commit) == len("da39a3ee5e6b4b0d3255bfef95601890afd80709") {

@@ -1,7 +1,7 @@
 // The OCI distribution conformance suite, which scripts/conformance-registry runs against a hub.
 module github.com/atollhq/atoll/tests/ociconformance
 
-go 1.26.8
+go 1.27.0
 
 tool github.com/opencontainers/distribution-spec/conformance
 

@@ -25,11 +25,8 @@ func run(args []string) error {
 		return errors.New("usage: images ECHO_BINARY DIRECTORY")
 	}
 	for i, ref := range []string{
-		"registry.k8s.io/gateway-api/echo-basic:v1.5.1",
-		"registry.k8s.io/gateway-api/echo-basic:v1.6.0-dev.2",
-		"registry.k8s.io/gateway-api/echo-basic:v1.6.0-dev.3",
-		// The suite waits for this pod, but only the UDPRoute tests query it, and atoll does not implement UDPRoute.
-		"registry.k8s.io/coredns/coredns:v1.12.2",
+		"registry.k8s.io/gateway-api/conformance/echo-basic:v0.1.0",
+		"registry.k8s.io/gateway-api/conformance/echo-basic:v0.2.0",
 	} {
 		var archive bytes.Buffer
 		if err := images.Pack(&archive, images.Image{Ref: ref}, args[0]); err != nil {
