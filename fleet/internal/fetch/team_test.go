@@ -92,8 +92,8 @@ func TestATeamGetsNoOtherSettingOfAHost(t *testing.T) {
 	for _, f := range []*fetch.Fetcher{hub, hub.Anonymous(t.TempDir())} {
 		s := fetch.Resolving(f, lockfile.Lock{})
 		for address, want := range map[string]string{
-			"http://" + other.Host + "/a.yaml": "does not use TLS",
-			other.URL + "/a.yaml":              "has no public address",
+			"http://" + other.Host + "/a.yaml":                                  "does not use TLS",
+			other.URL + "/a.yaml":                                               "has no public address",
 			strings.Replace(other.URL, "127.0.0.1", "localhost", 1) + "/a.yaml": "has no public address",
 		} {
 			_, err := s.File(ctx, address)

@@ -79,7 +79,11 @@ func newSite(t *testing.T, dir string, key *age.X25519Identity) *site {
 		return near, nil
 	}}
 	var running sync.WaitGroup
-	t.Cleanup(func() { transport.CloseIdleConnections(); running.Wait() })
+	t.Cleanup(func() {
+		time.Sleep(time.Second) // net/http drains a closed response for 50 ms, and the bubble's clock stops at its end
+		transport.CloseIdleConnections()
+		running.Wait()
+	})
 	for _, node := range []string{"n1", "n2"} {
 		service := sitebackup.New(sitebackup.Config{
 			Node: node, Site: "shop", CacheDir: t.TempDir(), RestoredMark: s.mark, RecoveredMark: s.mark + "-recovered", Reopen: s.reopen, Log: slog.New(slog.DiscardHandler),

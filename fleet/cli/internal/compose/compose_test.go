@@ -171,7 +171,7 @@ func TestRefusals(t *testing.T) {
 		{name: "known key", web: "ulimits: {nofile: 9}", want: "compose.yaml:4: services.web.ulimits: cannot be translated\n  try: remove"},
 		{name: "key that only the schema has", web: "pull_refresh_after: 1h", want: ":4: services.web.pull_refresh_after: cannot"},
 		{name: "task or worker", rest: "  seed: {image: seed:1, command: seed, depends_on: [web]}", want: "services.seed.restart: the service may be a task"},
-		{name: "misspelt key", web: "prots: [80]", want: "services.web additional properties 'prots' not allowed"},
+		{name: "misspelt key", web: "prots: [80]", want: "services.web.prots is an unknown key"},
 		{name: "nested key", web: "volumes: [/a:/a:rshared]", want: "services.web.volumes.bind.propagation: cannot"},
 		{name: "key of an override", files: files{"compose.override.yaml": "services:\n  web:\n    dns: [1.1.1.1]"}, want: "override.yaml:3: services.web.dns"},
 		{name: "key of an include", rest: "include: [b.yaml]", files: files{"b.yaml": "services:\n  b: {image: b:1, dns: [1.1.1.1]}"}, want: "b.yaml:2: services.b.dns"},

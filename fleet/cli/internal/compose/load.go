@@ -174,6 +174,8 @@ var quotedValue = regexp.MustCompile(`(?s)( in variable name|unterminated quoted
 
 func (t *translator) loadFinding(err error) repo.Finding {
 	text := strings.Join(strings.Fields(quotedValue.ReplaceAllString(err.Error(), "$1")), " ")
+	// compose-go passes on its validator's wording for a key that a service cannot have.
+	text = strings.Replace(text, " false schema", " is an unknown key", 1)
 	try := "correct the file; `docker compose config` reads it in the same way"
 	switch missing := new(template.MissingRequiredError); {
 	case errors.As(err, &missing):

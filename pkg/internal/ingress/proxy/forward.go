@@ -53,7 +53,13 @@ func (x *exchange) forward() {
 		Rewrite: x.rewriteRequest, Transport: x, ModifyResponse: x.rewriteResponse, ErrorHandler: x.forwardFailed,
 		BufferPool: &x.proxy.upstream.buffers, ErrorLog: x.proxy.upstream.errorLog,
 	}
-	reverse.ServeHTTP(x.w, x.request.WithContext(ctx))
+	request := x.request.WithContext(ctx)
+	if x.body != nil {
+		// ReverseProxy closes the body that it is given, and closing the server's would wait for a stalled client.
+		x.body.limitBytes = x.rule.MaxBodyBytes
+		request.Body = x.body
+	}
+	reverse.ServeHTTP(x.w, request)
 }
 
 // countRequest adds one to the requests in flight, and reports whether they are within the limit.
@@ -88,10 +94,6 @@ func (x *exchange) rewriteRequest(r *httputil.ProxyRequest) {
 	setPath(out.URL, x.outPath)
 	out.URL.RawQuery = r.In.URL.RawQuery // ReverseProxy drops what Go cannot parse, such as semicolons
 	out.URL.User = nil
-	if x.body != nil {
-		x.body.limitBytes = x.rule.MaxBodyBytes
-		out.Body = x.body
-	}
 	h := out.Header
 	delete(h, "Expect") // the server answers it when the body is first read
 	x.setForwardingHeaders(h)
