@@ -20,6 +20,7 @@ func newAction(spec gatewayv1.HTTPRouteRule, from referrer, refs references) (r 
 	switch {
 	case spec.Retry != nil:
 		err = errors.New("atoll does not support retry; remove that field")
+	//lint:ignore SA1019 a route that sets the field must be refused
 	case spec.SessionPersistence != nil:
 		err = errors.New("atoll does not support sessionPersistence; remove that field")
 	case spec.Timeouts != nil:

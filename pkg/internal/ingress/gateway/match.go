@@ -25,6 +25,7 @@ func fromGRPCRoute(o *gatewayv1.GRPCRoute) *anyRoute {
 	r := &anyRoute{Object: o, kind: kindGRPCRoute, parentRefs: o.Spec.ParentRefs, hostnames: o.Spec.Hostnames, status: o.Status.RouteStatus}
 	for _, rule := range o.Spec.Rules {
 		spec := ruleSpec{matches: convertMatches(rule.Matches, grpcMatch)}
+		//lint:ignore SA1019 newAction refuses a route that sets the field
 		spec.Filters, spec.SessionPersistence = httpFilters(rule.Filters), rule.SessionPersistence
 		for _, b := range rule.BackendRefs {
 			spec.BackendRefs = append(spec.BackendRefs, gatewayv1.HTTPBackendRef{BackendRef: b.BackendRef, Filters: httpFilters(b.Filters)})
