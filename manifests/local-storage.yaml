@@ -1,4 +1,4 @@
-# Volumes on the disk of the node where their first pod runs; see pkg/storage. The class has the name that users of K3s know.
+# Volumes on the disk of the node where their first pod runs; see pkg/volume/localpath. The class has the name that users of K3s know.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:

@@ -1,4 +1,4 @@
-# The driver of replicated volumes. pkg/internal/volume/claims creates its StorageClass, and says why that is not here.
+# The driver of replicated volumes. pkg/volume/claims creates its StorageClass, and says why that is not here.
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata:

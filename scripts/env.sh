@@ -135,7 +135,7 @@ test_packages() {
 	local invert=-v
 	[ "$1" = unit ] || invert=
 	go list -e "${GO_FLAGS[@]}" ./... | sed 's|^github.com/atollhq/atoll|.|' | grep -vxFf <(printf '%s\n' "${E2E_PACKAGES[@]}") |
-		grep -E $invert '^\./(pkg/runtime/(bundle|images|registries)|pkg/internal/siteimages|tests/(install|images|demo|lab(/.*)?))$'
+		grep -E $invert '^\./(pkg/runtime/bundle|pkg/images(/preload|/registries)?|tests/(install|images|demo|lab(/.*)?))$'
 }
 
 # link_test DIRECTORY FILE links the tests of a package, which may be in a module of its own.

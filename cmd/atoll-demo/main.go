@@ -15,9 +15,9 @@ import (
 	"github.com/atollhq/atoll/fleet/cli"
 	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/process"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

@@ -13,10 +13,10 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/yaml"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/incluster"
+	"github.com/atollhq/atoll/fleet/agent/incluster"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/cli/adopt"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/cli/adopt"
 )
 
 func adoptedNamespace(t *testing.T, api *siteAPI) string {

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/depot"
-	"github.com/atollhq/atoll/fleet/agent/internal/metrics"
+	"github.com/atollhq/atoll/fleet/agent/depot"
+	"github.com/atollhq/atoll/fleet/agent/metrics"
 )
 
 // Breaches returns, by app, the metric rules that are breached, for the site's verdict on any server. A datastore

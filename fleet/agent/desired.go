@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 

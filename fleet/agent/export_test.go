@@ -3,7 +3,7 @@ package agent
 import (
 	"context"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
+	"github.com/atollhq/atoll/fleet/agent/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/depot"
-	"github.com/atollhq/atoll/fleet/agent/internal/records"
+	"github.com/atollhq/atoll/fleet/agent/depot"
+	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/failurelog"
 )

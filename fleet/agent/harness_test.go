@@ -22,19 +22,19 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/agent"
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/kube/apiserver"
 	"github.com/atollhq/atoll/pkg/kube/controllers"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // site is a real API server on a real datastore. Upstream's server runs once in a process, so all tests share it and keep to namespaces of

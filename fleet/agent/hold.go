@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/activator"
-	"github.com/atollhq/atoll/fleet/agent/internal/records"
+	"github.com/atollhq/atoll/fleet/agent/activator"
+	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/contract/operation"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/versioned"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // ReadHold returns the site's hold, which may have run out, or nil. A record that cannot be read is a hold until

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/nodesettings"
-	"github.com/atollhq/atoll/fleet/agent/internal/pace"
-	"github.com/atollhq/atoll/fleet/agent/internal/report"
+	"github.com/atollhq/atoll/fleet/agent/nodesettings"
+	"github.com/atollhq/atoll/fleet/agent/pace"
+	"github.com/atollhq/atoll/fleet/agent/report"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/versioned"

@@ -14,10 +14,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/pace"
-	"github.com/atollhq/atoll/fleet/agent/internal/records"
-	"github.com/atollhq/atoll/fleet/agent/internal/report"
-	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
+	"github.com/atollhq/atoll/fleet/agent/pace"
+	"github.com/atollhq/atoll/fleet/agent/records"
+	"github.com/atollhq/atoll/fleet/agent/report"
+	"github.com/atollhq/atoll/fleet/agent/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 )

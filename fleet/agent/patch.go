@@ -3,10 +3,10 @@ package agent
 import (
 	"errors"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/releases"
+	"github.com/atollhq/atoll/fleet/agent/releases"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/link/content"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 

@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
-	"github.com/atollhq/atoll/fleet/agent/internal/preflight"
-	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
+	"github.com/atollhq/atoll/fleet/agent/preflight"
+	"github.com/atollhq/atoll/fleet/agent/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/probation"
+	"github.com/atollhq/atoll/fleet/agent/probation"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 

@@ -12,18 +12,18 @@ import (
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
-	"github.com/atollhq/atoll/fleet/agent/internal/images"
-	"github.com/atollhq/atoll/fleet/agent/internal/message"
-	"github.com/atollhq/atoll/fleet/agent/internal/pace"
-	"github.com/atollhq/atoll/fleet/agent/internal/report"
-	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
-	"github.com/atollhq/atoll/fleet/agent/internal/worker"
+	"github.com/atollhq/atoll/fleet/agent/cluster"
+	"github.com/atollhq/atoll/fleet/agent/images"
+	"github.com/atollhq/atoll/fleet/agent/message"
+	"github.com/atollhq/atoll/fleet/agent/pace"
+	"github.com/atollhq/atoll/fleet/agent/report"
+	"github.com/atollhq/atoll/fleet/agent/transfer"
+	"github.com/atollhq/atoll/fleet/agent/worker"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // recovery carries out the site's orders while this server leads: one task for its own apps, and one for each guest.

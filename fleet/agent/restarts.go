@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/preflight"
-	"github.com/atollhq/atoll/fleet/agent/internal/restarts"
+	"github.com/atollhq/atoll/fleet/agent/preflight"
+	"github.com/atollhq/atoll/fleet/agent/restarts"
 )
 
 // newRestarts returns nil for a site without a verdict.

@@ -12,9 +12,9 @@ import (
 	"filippo.io/age"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
-	"github.com/atollhq/atoll/fleet/agent/internal/message"
-	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
+	"github.com/atollhq/atoll/fleet/agent/cluster"
+	"github.com/atollhq/atoll/fleet/agent/message"
+	"github.com/atollhq/atoll/fleet/agent/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"

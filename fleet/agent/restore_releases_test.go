@@ -7,7 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
-	"github.com/atollhq/atoll/fleet/agent/internal/transfer"
+	"github.com/atollhq/atoll/fleet/agent/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 

@@ -3,7 +3,7 @@ package agent
 import (
 	"crypto/tls"
 
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 )
 
 // trust is how the hub is verified now.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/runs"
-	"github.com/atollhq/atoll/fleet/agent/internal/turns"
+	"github.com/atollhq/atoll/fleet/agent/runs"
+	"github.com/atollhq/atoll/fleet/agent/runs/runsite"
+	"github.com/atollhq/atoll/fleet/agent/turns"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/agent/runsite"
 	"github.com/atollhq/atoll/internal/contract/operation"
 )
 

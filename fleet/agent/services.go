@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"net/netip"
 
-	"github.com/atollhq/atoll/fleet/access"
-	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/internal/mcs/sitectl"
+	"github.com/atollhq/atoll/fleet/link/channel"
 )
 
 // Services is what the agent needs from its node to export and import Services.

@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent"
-	"github.com/atollhq/atoll/fleet/agent/internal/depot"
-	"github.com/atollhq/atoll/fleet/agent/internal/pace"
-	"github.com/atollhq/atoll/fleet/agent/internal/probation"
-	"github.com/atollhq/atoll/fleet/agent/internal/records"
-	"github.com/atollhq/atoll/fleet/agent/internal/report"
-	"github.com/atollhq/atoll/fleet/agent/internal/worker"
+	"github.com/atollhq/atoll/fleet/agent/depot"
+	"github.com/atollhq/atoll/fleet/agent/pace"
+	"github.com/atollhq/atoll/fleet/agent/probation"
+	"github.com/atollhq/atoll/fleet/agent/records"
+	"github.com/atollhq/atoll/fleet/agent/report"
+	"github.com/atollhq/atoll/fleet/agent/worker"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/link/content"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

@@ -13,9 +13,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
-	"github.com/atollhq/atoll/fleet/agent/internal/apply"
-	"github.com/atollhq/atoll/fleet/agent/internal/cluster"
-	"github.com/atollhq/atoll/fleet/agent/internal/releases"
+	"github.com/atollhq/atoll/fleet/agent/apply"
+	"github.com/atollhq/atoll/fleet/agent/cluster"
+	"github.com/atollhq/atoll/fleet/agent/releases"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"

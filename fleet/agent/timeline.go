@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/depot"
-	"github.com/atollhq/atoll/fleet/agent/internal/journal"
-	"github.com/atollhq/atoll/fleet/agent/internal/pace"
-	"github.com/atollhq/atoll/fleet/agent/internal/report"
-	"github.com/atollhq/atoll/fleet/agent/internal/turns"
+	"github.com/atollhq/atoll/fleet/agent/depot"
+	"github.com/atollhq/atoll/fleet/agent/journal"
+	"github.com/atollhq/atoll/fleet/agent/pace"
+	"github.com/atollhq/atoll/fleet/agent/report"
+	"github.com/atollhq/atoll/fleet/agent/turns"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/timeline"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/certtest"
 	"github.com/atollhq/atoll/internal/checktest"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // A site that has missed a rekey of the hub never connects again by itself, so its status must say why.

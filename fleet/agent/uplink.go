@@ -6,12 +6,12 @@ import (
 	"errors"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/images"
-	"github.com/atollhq/atoll/fleet/agent/internal/pace"
-	"github.com/atollhq/atoll/fleet/agent/internal/report"
-	"github.com/atollhq/atoll/fleet/agent/internal/uplink"
+	"github.com/atollhq/atoll/fleet/agent/images"
+	"github.com/atollhq/atoll/fleet/agent/pace"
+	"github.com/atollhq/atoll/fleet/agent/report"
+	"github.com/atollhq/atoll/fleet/agent/uplink"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // newUplink returns the monitor of one term, which already pauses what the previous leader had paused.

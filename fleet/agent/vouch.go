@@ -13,10 +13,10 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/agent/internal/pace"
-	"github.com/atollhq/atoll/fleet/agent/internal/report"
+	"github.com/atollhq/atoll/fleet/agent/pace"
+	"github.com/atollhq/atoll/fleet/agent/report"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/siteauth"
+	"github.com/atollhq/atoll/fleet/link/siteauth"
 	"github.com/atollhq/atoll/internal/retry"
 )
 

@@ -51,11 +51,11 @@ type Kind struct {
 }
 
 // Access says which users may use a kind. Writing takes RBAC's permission and, from a user who has grants, at least
-// the operator role for all sites. Package fleet/access has the exceptions, such as steering a rollout.
+// the operator role for all sites. Package fleet/hub/access has the exceptions, such as steering a rollout.
 type Access int
 
 const (
-	// AccessCustom leaves the rules to package fleet/access, for resources that have no CRD.
+	// AccessCustom leaves the rules to package fleet/hub/access, for resources that have no CRD.
 	AccessCustom Access = iota
 	// AccessAdminRole puts the kind in the ClusterRole atoll-fleet-admin only.
 	AccessAdminRole

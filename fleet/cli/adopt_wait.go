@@ -11,11 +11,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
+	"github.com/atollhq/atoll/fleet/cli/adopt"
 	"github.com/atollhq/atoll/fleet/internal/agentpod"
-	"github.com/atollhq/atoll/fleet/internal/cli/adopt"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // pullPatience lets the kubelet retry once, and replaces a failure that an earlier run has left.

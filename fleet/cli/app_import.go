@@ -16,14 +16,14 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/atollhq/atoll/fleet/cli/internal/compose"
+	"github.com/atollhq/atoll/fleet/cli/compose"
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/quantity"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func appImport(s Streams) *cli.Command {

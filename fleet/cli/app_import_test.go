@@ -11,7 +11,7 @@ import (
 )
 
 func TestAppImport(t *testing.T) {
-	const shop = "internal/compose/testdata/shop"
+	const shop = "compose/testdata/shop"
 	root := t.TempDir()
 	dir := filepath.Join(root, "apps", "shop")
 	key := checktest.Must(secrets.ParseKeyring(checktest.Must(secrets.NewKey()))).Recipient()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
 )
 
 // completeWithin bounds how long an unreachable hub blocks the user's shell.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // withoutTeamApps removes from a release's views the teams' apps that a push of the platform's directory would leave

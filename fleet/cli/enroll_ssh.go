@@ -15,15 +15,15 @@ import (
 	"golang.org/x/crypto/ssh"
 	xterm "golang.org/x/term"
 
-	"github.com/atollhq/atoll/fleet/cli/internal/inventory"
-	"github.com/atollhq/atoll/fleet/cli/internal/provision"
-	"github.com/atollhq/atoll/fleet/cli/internal/sshexec"
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
+	"github.com/atollhq/atoll/fleet/cli/inventory"
+	"github.com/atollhq/atoll/fleet/cli/provision"
+	"github.com/atollhq/atoll/fleet/cli/sshexec"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
-	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/cli/internal/gitsetup"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/fleet/cli/gitsetup"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // hubRemote describes the repository of --team, or else the fleet's, at the hub of the user's login. It contacts no hub.

@@ -14,14 +14,14 @@ import (
 	"k8s.io/apimachinery/pkg/util/rand"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/hosts"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func hostWaitFlags(before ...cli.Flag) []cli.Flag {

@@ -13,12 +13,12 @@ import (
 	"github.com/go-git/go-git/v5/config"
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/fleet/cli/internal/scaffold"
+	"github.com/atollhq/atoll/fleet/cli/scaffold"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func fleetImport(s Streams) *cli.Command {

@@ -10,10 +10,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/cli/internal/gitsetup"
-	"github.com/atollhq/atoll/fleet/cli/internal/scaffold"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/fleet/cli/gitsetup"
+	"github.com/atollhq/atoll/fleet/cli/scaffold"
+	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func fleetInit(s Streams) *cli.Command {

@@ -5,7 +5,7 @@ package cli
 import (
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/fleet/link/reach"
 )
 
 func TestSiteURLIsTheHubsRoute(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/render/fetch"
 )
 
 // workstationRenderer also reads the charts in the registry of the hub that the user is logged in to.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/cli"
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 )
 
 func TestLockThenPlanAndDiff(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/cli"
-	"github.com/atollhq/atoll/fleet/cli/internal/loginkey"
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/cli/loginkey"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

@@ -11,10 +11,10 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/internal/hubapi/ssoapi"
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/fleet/api/hubapi/ssoapi"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
+	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func fleetLogout(s Streams) *cli.Command {

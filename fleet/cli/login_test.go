@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/internal/hubapi/ssoapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi/ssoapi"
 )
 
 // The client's side only: TestSingleSignOn in tests/dashboard logs out of a real hub.

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // explainNotFound replaces the API server's `sites.inventory.atoll.dev "x" not found` in command and all below it.

@@ -6,10 +6,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/internal/workcopy"
-	"github.com/atollhq/atoll/fleet/repo"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/workcopy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 const untrustedNote = "Encrypted values were not decrypted, and new images in other registries were not looked up. A push checks both."

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/rulecheck"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/rulecheck"
 )
 
 // windowWarnings returns what the hub would say of a repository's windows and freezes, judged by the declared sites.

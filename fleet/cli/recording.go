@@ -14,12 +14,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/term"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // longestPause shortens the pauses of a replay.

@@ -10,11 +10,11 @@ import (
 	"github.com/urfave/cli/v2"
 	"oras.land/oras-go/v2/registry"
 
-	"github.com/atollhq/atoll/fleet/cli/internal/dataimage"
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/cli/dataimage"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/prose"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func registryPack(s Streams) *cli.Command {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

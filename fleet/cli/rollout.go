@@ -17,14 +17,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func fleetRollout(s Streams) *cli.Command {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 )
 
 // withOtherRollouts adds to the answer of an undo or a hold the rollouts of the same release that go on. One rollout

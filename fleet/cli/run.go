@@ -14,12 +14,12 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	"k8s.io/apimachinery/pkg/util/rand"
 
-	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/api/hubapi/runapi"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func runWaitFlag() cli.Flag {

@@ -8,8 +8,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
-	"github.com/atollhq/atoll/fleet/internal/rulecheck"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
+	"github.com/atollhq/atoll/fleet/render/rulecheck"
 )
 
 // selectorCheck warns of selectors that miss the hub's sites. The sites are listed once, and only for a selector.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
 	"github.com/atollhq/atoll/fleet/internal/mcs/hubside"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func fleetService(s Streams) *cli.Command {

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // parsePhase refuses other words, because an empty list would read as "no site is offline".

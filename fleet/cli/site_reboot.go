@@ -10,9 +10,9 @@ import (
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/stream"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func siteReboot(s Streams) *cli.Command {

@@ -13,13 +13,13 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/contract/survivor"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func siteRecover(s Streams) *cli.Command {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/siterekey"
+	"github.com/atollhq/atoll/fleet/link/siterekey"
 )
 
 // restartingHub is down for a while, and then has a status and a site that is away.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
 )
 
 func TestInstallCommandForBlankNodes(t *testing.T) {

@@ -13,11 +13,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/stream"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func fleetTunnel(s Streams) *cli.Command {

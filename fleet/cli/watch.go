@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/term"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/internal/prose"
 )

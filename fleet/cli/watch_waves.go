@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 )
 
 // chartedRollouts bounds the requests of each refresh, and the chart's height: lines that have scrolled off the

@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/git"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // hub is a server with one repository, "fleet", and stock git to talk to it.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/git/gittest"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func TestForcePush(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/atollhq/atoll/fleet/internal/unpack"
+	"github.com/atollhq/atoll/fleet/render/unpack"
 )
 
 // Jobs returns a sample of each type that Config.Unpack is given.

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 
-	"github.com/atollhq/atoll/fleet/internal/textfile"
+	"github.com/atollhq/atoll/fleet/render/textfile"
 )
 
 // refuseLFS answers the upload that Git LFS tries before a push. After a plain 404, Git LFS would tell the user to

@@ -20,8 +20,8 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/transport"
 	githttp "github.com/go-git/go-git/v5/plumbing/transport/http"
 
-	"github.com/atollhq/atoll/fleet/internal/gitclient"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/fleet/git/gitclient"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Remote is a branch of a repository elsewhere.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/git"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func TestPullWithALargeFile(t *testing.T) {

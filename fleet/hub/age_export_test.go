@@ -3,7 +3,7 @@ package hub
 import (
 	"context"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/rolloutstore"
+	"github.com/atollhq/atoll/fleet/hub/rollout/rolloutstore"
 )
 
 // CollectReleases is release.Publisher.CollectReleases.

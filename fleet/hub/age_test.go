@@ -14,11 +14,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/dashboard"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
 	"github.com/atollhq/atoll/fleet/hub"
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
+	"github.com/atollhq/atoll/fleet/hub/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
-	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

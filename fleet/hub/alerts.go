@@ -2,9 +2,9 @@ package hub
 
 import (
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/alert"
-	"github.com/atollhq/atoll/fleet/hub/internal/alerting"
-	"github.com/atollhq/atoll/fleet/hub/internal/hostupdate"
+	"github.com/atollhq/atoll/fleet/hub/alert"
+	"github.com/atollhq/atoll/fleet/hub/alert/alerting"
+	"github.com/atollhq/atoll/fleet/hub/hostupdate"
 	"github.com/atollhq/atoll/internal/contract/expiry"
 )
 

@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/hub/backup"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/sites"
 )
 
 // A backup of the running hub has everything; one that is not whole, or not ours to open, is refused and leaves nothing.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

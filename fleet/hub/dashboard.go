@@ -1,9 +1,9 @@
 package hub
 
 import (
-	"github.com/atollhq/atoll/fleet/access"
-	"github.com/atollhq/atoll/fleet/hub/internal/alerting"
-	"github.com/atollhq/atoll/fleet/hub/internal/ui"
+	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/hub/alert/alerting"
+	"github.com/atollhq/atoll/fleet/hub/dashboard/ui"
 )
 
 // newDashboard builds the dashboard's backend. It needs the alerts.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/access"
-	"github.com/atollhq/atoll/fleet/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/hub/dashboard"
 )
 
 // A page of the dashboard asks a site's own API as the person who is signed in; nothing else can with his cookie, and it ends with his token.

@@ -3,8 +3,8 @@ package hub
 import (
 	"context"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/lease"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/ha/lease"
+	"github.com/atollhq/atoll/fleet/hub/sites"
 )
 
 // objectsTable is where the datastore keeps the API's objects on PostgreSQL.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/fleet/link/channel"
 	"github.com/atollhq/atoll/internal/retry"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/release"
-	"github.com/atollhq/atoll/fleet/hub/internal/route"
-	"github.com/atollhq/atoll/fleet/sites"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/fleet/hub/release"
+	"github.com/atollhq/atoll/fleet/hub/route"
+	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/internal/run"
 )
 
 // Sites are the rows of the hub.

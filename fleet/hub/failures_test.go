@@ -14,13 +14,13 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/internal/failurelog"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/fleet/link/reach"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

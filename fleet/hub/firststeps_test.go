@@ -10,9 +10,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/internal/hubclient"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
+	"github.com/atollhq/atoll/fleet/cli/hubclient"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func TestWhoeverMayPushCanEncrypt(t *testing.T) {

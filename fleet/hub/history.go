@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/sitehistory"
+	"github.com/atollhq/atoll/fleet/hub/sites/sitehistory"
 )
 
 // newHistory builds the sites' timelines. It needs the audit trail; the parent and the dashboard are wired later.

@@ -10,18 +10,18 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/imageserve"
-	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
-	"github.com/atollhq/atoll/fleet/hub/internal/recovery"
-	"github.com/atollhq/atoll/fleet/hub/internal/region"
-	"github.com/atollhq/atoll/fleet/hub/internal/registry"
-	"github.com/atollhq/atoll/fleet/hub/internal/route"
+	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/hub/access/auth"
+	"github.com/atollhq/atoll/fleet/hub/backup/recovery"
+	"github.com/atollhq/atoll/fleet/hub/images/imageserve"
+	"github.com/atollhq/atoll/fleet/hub/images/imagestore"
+	"github.com/atollhq/atoll/fleet/hub/images/registry"
+	"github.com/atollhq/atoll/fleet/hub/regions/region"
+	"github.com/atollhq/atoll/fleet/hub/route"
+	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/internal/objects"
-	"github.com/atollhq/atoll/fleet/sites"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // imageBackend returns nil for images in the data directory.

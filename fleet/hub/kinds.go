@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/objects"
+	"github.com/atollhq/atoll/fleet/hub/objects"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/manifests"
 )

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/internal/workcopy"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
+	"github.com/atollhq/atoll/fleet/render/workcopy"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

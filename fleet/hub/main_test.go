@@ -23,8 +23,8 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/atollhq/atoll/fleet/enrol"
 	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/fleet/render"
 )
 

@@ -8,12 +8,12 @@ import (
 	"k8s.io/component-base/metrics/legacyregistry"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/gateway"
-	"github.com/atollhq/atoll/fleet/hub/internal/imagestore"
-	"github.com/atollhq/atoll/fleet/hub/internal/release"
-	"github.com/atollhq/atoll/fleet/hub/internal/rolloutctl"
-	"github.com/atollhq/atoll/fleet/hub/internal/source"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/gateway"
+	"github.com/atollhq/atoll/fleet/hub/images/imagestore"
+	"github.com/atollhq/atoll/fleet/hub/release"
+	"github.com/atollhq/atoll/fleet/hub/rollout/rolloutctl"
+	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/fleet/hub/source"
 )
 
 // collector adds the fleet's numbers to /metrics of the API server. Numbers of the database are read when somebody asks.

@@ -8,13 +8,13 @@ import (
 	"github.com/opencontainers/go-digest"
 	"k8s.io/apiserver/pkg/authentication/user"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/move"
-	"github.com/atollhq/atoll/fleet/hub/internal/route"
+	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/hub/access/auth"
+	"github.com/atollhq/atoll/fleet/hub/regions/move"
+	"github.com/atollhq/atoll/fleet/hub/route"
 	"github.com/atollhq/atoll/fleet/secrets"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // newMoves builds the hub's part in moving sites. It needs the gateway and the releases.

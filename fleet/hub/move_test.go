@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 )
 
 // The hub plays both parts: it describes one of its sites, and expects that site under another name.

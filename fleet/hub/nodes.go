@@ -8,8 +8,8 @@ import (
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/podapi"
-	"github.com/atollhq/atoll/fleet/sites/nodeapi"
+	"github.com/atollhq/atoll/fleet/hub/runs/podapi"
+	"github.com/atollhq/atoll/fleet/hub/sites/nodeapi"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
 )
 

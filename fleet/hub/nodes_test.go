@@ -14,7 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub"
-	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/fleet/link/proof"
 )
 
 // A site is a Node that shows what its boxes have and say of one another, and that nobody can change.

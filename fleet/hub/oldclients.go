@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 )
 
 // hideEmptyRollouts leaves the rollouts without apps out of the lists that `atoll fleet` up to 0.5 selects by release.

@@ -3,7 +3,7 @@ package hub_test
 import (
 	"testing"
 
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
 )
 
 // With an empty cache, the hub refuses to list alerts and the dashboard shows no releases.

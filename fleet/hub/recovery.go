@@ -1,6 +1,6 @@
 package hub
 
-import "github.com/atollhq/atoll/fleet/hub/internal/recovery"
+import "github.com/atollhq/atoll/fleet/hub/backup/recovery"
 
 // newRecovery builds the coordinator of restores, failovers and failbacks. It needs the gateway.
 func (h *Hub) newRecovery(p *parts) *recovery.Service {

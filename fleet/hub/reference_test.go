@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/route/apidoc"
+	"github.com/atollhq/atoll/fleet/hub/route/apidoc"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

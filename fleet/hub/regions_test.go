@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/sim"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/internal/siterekey"
+	"github.com/atollhq/atoll/fleet/link/siterekey"
 )
 
 func TestOnlyAnAdminOrdersARekey(t *testing.T) {

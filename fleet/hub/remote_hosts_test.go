@@ -10,9 +10,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/hub"
-	"github.com/atollhq/atoll/fleet/internal/fetch"
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/render/fetch"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 )
 
 func TestPushWithAPrivateChart(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/sites"
 )
 
 func TestASiteThatLeftDoesNotCount(t *testing.T) {

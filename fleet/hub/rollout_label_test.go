@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 )
 
 func TestARolloutWithoutAppsHasTheReleaseLabel(t *testing.T) {

@@ -4,12 +4,12 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/auth"
-	"github.com/atollhq/atoll/fleet/hub/internal/download"
-	"github.com/atollhq/atoll/fleet/hub/internal/route"
-	"github.com/atollhq/atoll/fleet/hub/internal/status"
+	"github.com/atollhq/atoll/fleet/hub/access/auth"
+	"github.com/atollhq/atoll/fleet/hub/download"
+	"github.com/atollhq/atoll/fleet/hub/route"
+	"github.com/atollhq/atoll/fleet/hub/status"
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
-	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/fleet/link/reach"
 )
 
 // routeGroups lists all paths that are not the API server's, in the order of the HTTP reference.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/route"
+	"github.com/atollhq/atoll/fleet/hub/route"
 )
 
 // These tests state their expectations apart from the rows, so that a wrong row cannot vouch for itself.

@@ -6,13 +6,13 @@ import (
 
 	"k8s.io/apiserver/pkg/authentication/user"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/hostupdate"
-	"github.com/atollhq/atoll/fleet/hub/internal/pins"
-	"github.com/atollhq/atoll/fleet/hub/internal/podapi"
-	"github.com/atollhq/atoll/fleet/hub/internal/registry"
-	"github.com/atollhq/atoll/fleet/hub/internal/release"
-	"github.com/atollhq/atoll/fleet/hub/internal/route"
-	"github.com/atollhq/atoll/fleet/hub/internal/runs"
+	"github.com/atollhq/atoll/fleet/hub/hostupdate"
+	"github.com/atollhq/atoll/fleet/hub/images/pins"
+	"github.com/atollhq/atoll/fleet/hub/images/registry"
+	"github.com/atollhq/atoll/fleet/hub/release"
+	"github.com/atollhq/atoll/fleet/hub/route"
+	"github.com/atollhq/atoll/fleet/hub/runs"
+	"github.com/atollhq/atoll/fleet/hub/runs/podapi"
 	"github.com/atollhq/atoll/fleet/internal/pinning"
 )
 

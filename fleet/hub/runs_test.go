@@ -15,8 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi/runapi"
 	"github.com/atollhq/atoll/fleet/hub"
-	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/internal/checktest"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/dashboard"
-	"github.com/atollhq/atoll/fleet/hub/internal/sso"
+	"github.com/atollhq/atoll/fleet/hub/access/sso"
+	"github.com/atollhq/atoll/fleet/hub/dashboard"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

@@ -7,10 +7,10 @@ import (
 	"k8s.io/component-base/metrics"
 	"k8s.io/component-base/metrics/legacyregistry"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/hub/backup"
-	"github.com/atollhq/atoll/fleet/hub/internal/selfbackup"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/backup/selfbackup"
+	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

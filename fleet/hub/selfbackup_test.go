@@ -13,8 +13,8 @@ import (
 	"filippo.io/age"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/hub"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

@@ -1,7 +1,7 @@
 package hub
 
 import (
-	"github.com/atollhq/atoll/fleet/hub/internal/services"
+	"github.com/atollhq/atoll/fleet/hub/services"
 )
 
 func (h *Hub) newServices(p *parts) *services.Relay {

@@ -7,11 +7,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/atollhq/atoll/fleet/hub/internal/ha"
-	"github.com/atollhq/atoll/fleet/hub/internal/objects"
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/fleet/hub/ha"
+	"github.com/atollhq/atoll/fleet/hub/objects"
+	"github.com/atollhq/atoll/internal/atomicfile"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // paths names what is in the data folder.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/cli"
-	"github.com/atollhq/atoll/fleet/internal/signers/signerstest"
+	"github.com/atollhq/atoll/fleet/git/signers/signerstest"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

@@ -10,12 +10,12 @@ import (
 
 	"k8s.io/apiserver/pkg/authentication/user"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/internal/route"
-	"github.com/atollhq/atoll/fleet/hub/internal/sitebackups"
+	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/hub/backup/sitebackups"
+	"github.com/atollhq/atoll/fleet/hub/route"
 	"github.com/atollhq/atoll/internal/contract/backup"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // checkBackupDir refuses a missing directory, which is most likely a disk that is not mounted.

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/channel"
 	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/link/channel"
 	"github.com/atollhq/atoll/internal/contract/backup"
 )
 

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

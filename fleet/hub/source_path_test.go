@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/internal/hubapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/internal/contract/spare"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"k8s.io/apiserver/pkg/authentication/user"
 
-	"github.com/atollhq/atoll/fleet/access"
-	"github.com/atollhq/atoll/fleet/hub/internal/sso"
+	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/hub/access/sso"
 )
 
 // SSO configures single sign-on through an OpenID Connect provider.

@@ -18,13 +18,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub"
-	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
+	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
-	"github.com/atollhq/atoll/fleet/reach"
+	"github.com/atollhq/atoll/fleet/link/reach"
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/internal/checktest"
 )

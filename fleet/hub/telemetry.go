@@ -11,13 +11,13 @@ import (
 	"k8s.io/component-base/metrics"
 	"k8s.io/component-base/metrics/legacyregistry"
 
-	"github.com/atollhq/atoll/fleet/access"
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/internal/relay"
-	"github.com/atollhq/atoll/fleet/hub/internal/route"
-	"github.com/atollhq/atoll/fleet/hub/internal/sitemetrics"
-	"github.com/atollhq/atoll/fleet/reach"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/hub/route"
+	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/fleet/hub/telemetry/relay"
+	"github.com/atollhq/atoll/fleet/hub/telemetry/sitemetrics"
+	"github.com/atollhq/atoll/fleet/link/reach"
 )
 
 // Telemetry says where the sites' metrics, logs and MQTT messages go. Without a URL that signal stays in the sites' spools.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/link/content"
 )
 
 // What nobody needs goes, once it is old; what a site is to run stays.

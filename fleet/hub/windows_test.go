@@ -18,10 +18,10 @@ import (
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/yaml"
 
+	"github.com/atollhq/atoll/fleet/agent/activator/activation"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub"
-	"github.com/atollhq/atoll/fleet/internal/agent/activation"
 	"github.com/atollhq/atoll/fleet/internal/window"
 	"github.com/atollhq/atoll/internal/checktest"
 )

@@ -14,10 +14,10 @@ import (
 	kjson "k8s.io/apimachinery/pkg/util/json"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/fetch"
-	"github.com/atollhq/atoll/fleet/internal/patch"
 	"github.com/atollhq/atoll/fleet/render/apart"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/fetch"
+	"github.com/atollhq/atoll/fleet/render/patch"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // build runs a variant's engine, then the patches of app.yaml. It may be called again.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
+	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/internal/contract/annotation"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 )

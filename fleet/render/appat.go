@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/quantity"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	gatewaycrd "github.com/atollhq/atoll/internal/contract/gateway/crd"
 	snapshotcrd "github.com/atollhq/atoll/internal/contract/volume/crd"
 )

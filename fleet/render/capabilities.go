@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/helmchart"
 	"github.com/atollhq/atoll/fleet/internal/skew"
+	"github.com/atollhq/atoll/fleet/render/helm/helmchart"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/render/schema"
-	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
 

@@ -3,7 +3,7 @@ package render
 import (
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
+	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/internal/contract/annotation"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"

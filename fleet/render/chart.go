@@ -7,8 +7,8 @@ import (
 	kjson "k8s.io/apimachinery/pkg/util/json"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/helmchart"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/helm/helmchart"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 

@@ -8,12 +8,12 @@ import (
 	"sort"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/chartpackage"
-	"github.com/atollhq/atoll/fleet/internal/helmchart"
-	"github.com/atollhq/atoll/fleet/internal/textfile"
-	"github.com/atollhq/atoll/fleet/render/internal/chartfiles"
-	"github.com/atollhq/atoll/fleet/repo"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/fleet/render/helm/chartfiles"
+	"github.com/atollhq/atoll/fleet/render/helm/chartpackage"
+	"github.com/atollhq/atoll/fleet/render/helm/helmchart"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/textfile"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // chartSource is a chart with its text decoded. Sites get these files too, so older sites read the same text.

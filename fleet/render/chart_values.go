@@ -10,12 +10,12 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/helmchart"
-	"github.com/atollhq/atoll/fleet/internal/substitute"
 	"github.com/atollhq/atoll/fleet/internal/team"
-	"github.com/atollhq/atoll/fleet/render/internal/chartvalues"
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/helm/chartvalues"
+	"github.com/atollhq/atoll/fleet/render/helm/helmchart"
+	"github.com/atollhq/atoll/fleet/render/manifest"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/substitute"
 	"github.com/atollhq/atoll/internal/prose"
 )
 

@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // Check reads a repository and renders it, or returns all that is wrong with it: apps that could be read are rendered also when others could not.

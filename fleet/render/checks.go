@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/render/internal/check"
+	"github.com/atollhq/atoll/fleet/render/check"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/render/schema"
-	"github.com/atollhq/atoll/fleet/repo"
 )
 
 // This file runs the push checks of package check, and skips them for an accepted commit. A hub renders its releases

@@ -6,8 +6,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/render/internal/check"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/check"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // checkAcrossOwners checks the commit of one owner against the apps of all others. w is the finished rendering of the

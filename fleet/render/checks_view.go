@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/render/internal/check"
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
+	"github.com/atollhq/atoll/fleet/render/check"
+	"github.com/atollhq/atoll/fleet/render/manifest"
 )
 
 // commitView converts the state of a rendering to the types of package check. The objects' data is shared, not copied.

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )

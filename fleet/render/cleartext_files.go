@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // maxSecretsInFile bounds the findings of one kind in one file.

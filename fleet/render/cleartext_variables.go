@@ -6,8 +6,8 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/manifest"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 const useEncryptedFile = "put the value into an encrypted Secret or values file (`atoll fleet secret encrypt`), and remove the variable"

@@ -8,9 +8,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/team"
-	"github.com/atollhq/atoll/fleet/internal/textfile"
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/manifest"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/textfile"
 )
 
 // variant is an app with some of its overlays.

@@ -12,9 +12,9 @@ import (
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/api/types"
 
-	"github.com/atollhq/atoll/fleet/internal/helmchart"
-	"github.com/atollhq/atoll/fleet/internal/textfile"
 	"github.com/atollhq/atoll/fleet/render/apart"
+	"github.com/atollhq/atoll/fleet/render/helm/helmchart"
+	"github.com/atollhq/atoll/fleet/render/textfile"
 )
 
 // engineWork is what Renderer.Apart does: one of these.

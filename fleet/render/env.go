@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/podenv"
+	"github.com/atollhq/atoll/fleet/render/podenv"
 )
 
 // settleEnv lets the last of a container's equally named environment variables win.

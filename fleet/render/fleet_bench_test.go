@@ -7,7 +7,7 @@ import (
 	"testing/fstest"
 
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 const benchmarkApp = `apiVersion: apps/v1

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
+	"github.com/atollhq/atoll/fleet/render/manifest"
 )
 
 // hook is an object of a chart that runs at certain events only.

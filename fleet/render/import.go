@@ -13,20 +13,20 @@ import (
 
 	"sigs.k8s.io/kustomize/api/types"
 
-	"github.com/atollhq/atoll/fleet/internal/fetch"
-	"github.com/atollhq/atoll/fleet/internal/helmchart"
-	"github.com/atollhq/atoll/fleet/internal/lockfile"
-	"github.com/atollhq/atoll/fleet/render/internal/layerfs"
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
-	"github.com/atollhq/atoll/fleet/render/internal/migrate"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/fetch"
+	"github.com/atollhq/atoll/fleet/render/helm/helmchart"
+	"github.com/atollhq/atoll/fleet/render/importer"
+	"github.com/atollhq/atoll/fleet/render/layerfs"
+	"github.com/atollhq/atoll/fleet/render/lockfile"
+	"github.com/atollhq/atoll/fleet/render/manifest"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // The types of Import.
 type (
-	ImportOptions = migrate.Options
-	ImportPath    = migrate.Path
-	Imported      = migrate.Result
+	ImportOptions = importer.Options
+	ImportPath    = importer.Path
+	Imported      = importer.Result
 )
 
 // Import translates a repository of Flux, Argo CD, Rancher Fleet or K3s into a fleet repository, locks it and checks it.
@@ -35,16 +35,16 @@ func (r *Renderer) Import(ctx context.Context, options ImportOptions) (*Imported
 	t := &importTools{sources: fetch.Resolving(r.Remote, lockfile.Lock{}), renderer: *r, git: map[lockfile.GitRef]fetchedGit{}}
 	t.renderer.Workers, t.renderer.Apart = nil, nil // the old files are the user's own
 	patterns := secretPatterns()
-	return migrate.Import(options, migrate.Tools{
-		Kustomize: func(files fs.FS, dir string) ([]migrate.Object, error) { return t.kustomize(ctx, files, dir) },
-		Helm: func(files fs.FS, dir, release, namespace string, values []migrate.Tree) ([]migrate.Object, error) {
+	return importer.Import(options, importer.Tools{
+		Kustomize: func(files fs.FS, dir string) ([]importer.Object, error) { return t.kustomize(ctx, files, dir) },
+		Helm: func(files fs.FS, dir, release, namespace string, values []importer.Tree) ([]importer.Object, error) {
 			return t.helm(ctx, files, &repo.App{Path: dir, Release: release, Namespace: namespace}, values)
 		},
 		Git: func(url, ref string) (fs.FS, string, error) {
 			return t.fetchGit(ctx, lockfile.GitRef{Repository: url, Ref: ref})
 		},
 		Download: func(url string) ([]byte, error) { return fetch.Resolving(r.Remote, lockfile.Lock{}).File(ctx, url) },
-		Check:    func(files fs.FS) migrate.Outcome { return t.check(ctx, files) },
+		Check:    func(files fs.FS) importer.Outcome { return t.check(ctx, files) },
 		IsSecret: isSecretToImport,
 		IsSecretEnv: func(name, value string) bool {
 			isPassword := shortPassword.MatchString(name) && isSecretToImport(name, value)
@@ -95,14 +95,14 @@ func (t *importTools) fetchGit(ctx context.Context, ref lockfile.GitRef) (fs.FS,
 	return got.files, got.commit, got.err
 }
 
-func (t *importTools) kustomize(ctx context.Context, files fs.FS, dir string) ([]migrate.Object, error) {
+func (t *importTools) kustomize(ctx context.Context, files fs.FS, dir string) ([]importer.Object, error) {
 	r := t.renderer
 	r.restrictions = types.LoadRestrictionsNone
 	v := &variant{app: &repo.App{Path: dir, Engine: repo.Kustomize}, files: files, path: dir}
 	return importedObjects(v, r.buildKustomize(ctx, &repo.Fleet{Files: files}, v, t.sources))
 }
 
-func (t *importTools) helm(ctx context.Context, files fs.FS, app *repo.App, values []migrate.Tree) ([]migrate.Object, error) {
+func (t *importTools) helm(ctx context.Context, files fs.FS, app *repo.App, values []importer.Tree) ([]importer.Object, error) {
 	app.Engine = repo.Helm
 	for _, layer := range values {
 		if len(layer) > 0 {
@@ -121,24 +121,24 @@ func (t *importTools) helm(ctx context.Context, files fs.FS, app *repo.App, valu
 	return importedObjects(v, findings)
 }
 
-func importedObjects(v *variant, findings repo.Findings) (objects []migrate.Object, err error) {
+func importedObjects(v *variant, findings repo.Findings) (objects []importer.Object, err error) {
 	if len(findings) > 0 {
 		first := findings[0]
 		first.Try = "" // that is for a fleet repository
 		return nil, errors.New(strings.TrimPrefix(first.String(), ": "))
 	}
 	for _, o := range v.all() {
-		objects = append(objects, migrate.Object{Data: o.data, File: o.file})
+		objects = append(objects, importer.Object{Data: o.data, File: o.file})
 	}
 	return objects, nil
 }
 
 // check is Lock and Check, except that it goes on past the apps that fail.
-func (t *importTools) check(ctx context.Context, files fs.FS) (out migrate.Outcome) {
+func (t *importTools) check(ctx context.Context, files fs.FS) (out importer.Outcome) {
 	locked := layerfs.New(files)
 	fleet, findings := repo.Load(locked)
 	if fleet == nil {
-		return migrate.Outcome{Findings: findings}
+		return importer.Outcome{Findings: findings}
 	}
 	pins := fetch.Resolving(t.renderer.Remote, t.sources.Used())
 	unpinned := t.pin(ctx, fleet, pins)
@@ -152,7 +152,7 @@ func (t *importTools) check(ctx context.Context, files fs.FS) (out migrate.Outco
 	more = slices.DeleteFunc(more, func(f repo.Finding) bool { // the lock's finding has the cause
 		return slices.ContainsFunc(unpinned, func(cause repo.Finding) bool { return cause.File == f.File && cause.Key == f.Key })
 	})
-	out.Findings, out.Apps = slices.Concat(findings, unpinned, more).Sorted(), map[string]migrate.Rendered{}
+	out.Findings, out.Apps = slices.Concat(findings, unpinned, more).Sorted(), map[string]importer.Rendered{}
 	for _, app := range fleet.Apps {
 		if rendered, built := w.renderedForImport(ctx, app); built {
 			out.Apps[app.Name] = rendered
@@ -175,7 +175,7 @@ func (t *importTools) pin(ctx context.Context, fleet *repo.Fleet, pins *fetch.Se
 	return findings
 }
 
-func (w *work) renderedForImport(ctx context.Context, app *repo.App) (out migrate.Rendered, built bool) {
+func (w *work) renderedForImport(ctx context.Context, app *repo.App) (out importer.Rendered, built bool) {
 	unknown := map[string]bool{}
 	for _, v := range w.variants {
 		if v.app != app {
@@ -202,7 +202,7 @@ func (w *work) renderedForImport(ctx context.Context, app *repo.App) (out migrat
 	}
 	slices.Sort(out.Replaced)
 	out.Unknown, out.Replaced = slices.Sorted(maps.Keys(unknown)), slices.Compact(out.Replaced)
-	out.At = func(site string) (objects []migrate.Tree) {
+	out.At = func(site string) (objects []importer.Tree) {
 		i, _ := slices.BinarySearchFunc(w.sites, site, func(s *place, name string) int { return strings.Compare(s.name, name) })
 		for _, a := range w.sites[i].apps {
 			if a.v.app == app {

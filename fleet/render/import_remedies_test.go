@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/render/internal/migrate"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
+	"github.com/atollhq/atoll/fleet/render/importer"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/checktest"
 )
@@ -60,7 +60,7 @@ func (i *importing) lock() {
 
 // remedyCase is an old repository that gets a task, and what its reader then does.
 type remedyCase struct {
-	try    migrate.Remedy
+	try    importer.Remedy
 	old    texts
 	inPlan bool // only the app.yaml that a plan prints has the task; old then has the files of a fleet repository
 	follow func(i *importing)
@@ -96,94 +96,94 @@ func remedyCases(origin *remotetest.Origin, packaged []byte) map[string]remedyCa
 	}
 	const ofSet = ", template: {metadata: {name: menu}, spec: {destination: {name: oslo}, source: {" + ownRepository + ", path: menu}}}"
 	return map[string]remedyCase{
-		"Setting": {try: migrate.Setting, old: release("install: {disableHooks: true}"), follow: func(*importing) {}, want: "of-till"},
-		"SecretObject": {try: migrate.SecretObject, old: flux("", secret), want: "ENC[",
+		"Setting": {try: importer.Setting, old: release("install: {disableHooks: true}"), follow: func(*importing) {}, want: "of-till"},
+		"SecretObject": {try: importer.SecretObject, old: flux("", secret), want: "ENC[",
 			follow: func(i *importing) { i.encrypt("manifests/shop/m.yaml", secret, secrets.EncryptedKeys) }},
-		"SecretValue": {try: migrate.SecretValue, old: release("values: {password: hunter2}"), want: "of-till", follow: func(i *importing) {
+		"SecretValue": {try: importer.SecretValue, old: release("values: {password: hunter2}"), want: "of-till", follow: func(i *importing) {
 			i.encrypt("apps/till/secret.yaml", "password: hunter2\n", ".*")
 			i.edit(app, "values:\n  password:", "valuesFiles: [secret.yaml]")
 		}},
-		"SecretElsewhere": {try: migrate.SecretElsewhere, old: flux("", withEnv("hunter2")), follow: fromSecret(`value: ""`), want: "secretKeyRef"},
-		"SecretVariables": {try: migrate.SecretVariables, old: flux("postBuild: {substituteFrom: [{kind: Secret, name: s}]}", withEnv("${PIN}")),
+		"SecretElsewhere": {try: importer.SecretElsewhere, old: flux("", withEnv("hunter2")), follow: fromSecret(`value: ""`), want: "secretKeyRef"},
+		"SecretVariables": {try: importer.SecretVariables, old: flux("postBuild: {substituteFrom: [{kind: Secret, name: s}]}", withEnv("${PIN}")),
 			follow: fromSecret("value: '${PIN}'"), want: "secretKeyRef"},
-		"Encrypted": {try: migrate.Encrypted, want: "ENC[",
+		"Encrypted": {try: importer.Encrypted, want: "ENC[",
 			old:    flux("decryption: {provider: sops}", string(checktest.Must(os.ReadFile("testdata/sops/documents.yaml")))),
 			follow: func(i *importing) { i.encrypt("manifests/shop/m.yaml", secret, secrets.EncryptedKeys) }},
-		"Variables": {try: migrate.Variables, old: flux("postBuild: {substituteFrom: [{kind: ConfigMap, name: s}]}", mapWith("menu", "a: '${CITY}'")), want: `"a":"Oslo"`,
+		"Variables": {try: importer.Variables, old: flux("postBuild: {substituteFrom: [{kind: ConfigMap, name: s}]}", mapWith("menu", "a: '${CITY}'")), want: `"a":"Oslo"`,
 			follow: func(i *importing) {
 				i.edit("apps/shop/app.yaml", "", "variables: {CITY: {type: string, required: true}}")
 				i.edit(oslo, "", "variables: {CITY: Oslo}")
 			}},
-		"MissingValues": {try: migrate.MissingValues, old: release("valuesFrom: [{kind: ConfigMap, name: v}]"), want: `"1.0.0x"`,
+		"MissingValues": {try: importer.MissingValues, old: release("valuesFrom: [{kind: ConfigMap, name: v}]"), want: `"1.0.0x"`,
 			follow: func(i *importing) { i.edit(app, "", "values: {note: x}") }},
-		"Template": {try: migrate.Template, old: bundle("helm: {values: {note: '-${ .ClusterLabels.env }'}}"), want: `"1.0.0-prod"`, follow: func(i *importing) {
+		"Template": {try: importer.Template, old: bundle("helm: {values: {note: '-${ .ClusterLabels.env }'}}"), want: `"1.0.0-prod"`, follow: func(i *importing) {
 			i.edit(app, "${ .ClusterLabels.env }", "${env}\nvariables: {env: {type: string}}")
 			i.write(texts{oslo: "site: oslo\nvariables: {env: prod}"})
 		}},
-		"ChartURL": {try: migrate.ChartURL, old: flux("", tillRelease), want: "of-till",
+		"ChartURL": {try: importer.ChartURL, old: flux("", tillRelease), want: "of-till",
 			follow: func(i *importing) { i.edit(app, "repository: URL", "repository: https://ORIGIN/charts"); i.lock() }},
-		"ChartVersion": {try: migrate.ChartVersion, want: `"1.0.0"`,
+		"ChartVersion": {try: importer.ChartVersion, want: `"1.0.0"`,
 			old:    flux("", releaseHead+"chartRef: {kind: OCIRepository, name: shop}\n---\n"+fluxSource+"kind: OCIRepository\nspec: {url: 'oci://ORIGIN/team/till', ref: {digest: 'sha256:0'}}"),
 			follow: func(i *importing) { i.edit(app, "version: '*'", "version: 1.0.0"); i.lock() }},
-		"ChartValuesFile": {try: migrate.ChartValuesFile, want: `"1.0.0x"`,
+		"ChartValuesFile": {try: importer.ChartValuesFile, want: `"1.0.0x"`,
 			old: flux("", strings.Replace(tillRelease, "chart: till,", "chart: till, valuesFiles: [values-prod.yaml],", 1)+"\n---\n"+tillSource),
 			follow: func(i *importing) {
 				i.edit("apps/till/prod.yaml", "", "note: x")
 				i.edit(app, "", "valuesFiles: [prod.yaml]")
 			}},
-		"ChartOutput": {try: migrate.ChartOutput, want: eightLanes, old: texts{
+		"ChartOutput": {try: importer.ChartOutput, want: eightLanes, old: texts{
 			"till/fleet.yaml": "helm: {repo: 'https://ORIGIN/charts', chart: till}", "till/kustomization.yaml": "transformers: [lanes.yaml]",
 		}, follow: func(i *importing) { i.edit(app, "", "patches: [{patch: '"+lanesPatch+"'}]") }},
-		"Checksum": {try: migrate.Checksum, old: texts{"till/fleet.yaml": "helm: {chart: 'https://ORIGIN/late/till-3.0.0.tgz'}"}, want: `"3.0.0"`, follow: func(i *importing) {
+		"Checksum": {try: importer.Checksum, old: texts{"till/fleet.yaml": "helm: {chart: 'https://ORIGIN/late/till-3.0.0.tgz'}"}, want: `"3.0.0"`, follow: func(i *importing) {
 			origin.Put("/late/till-3.0.0.tgz", packaged)
 			i.edit(app, "sha256:HEX", remotetest.Digest(packaged))
 		}},
-		"CopyFiles": {try: migrate.CopyFiles, old: texts{"till/fleet.yaml": "helm: {chart: 'git@git.example.com:charts//till'}"}, want: `"1.0.0"`,
+		"CopyFiles": {try: importer.CopyFiles, old: texts{"till/fleet.yaml": "helm: {chart: 'git@git.example.com:charts//till'}"}, want: `"1.0.0"`,
 			follow: func(i *importing) {
 				i.write(texts{"apps/till/source/Chart.yaml": tillChart, "apps/till/source/templates/m.yaml": remotetest.Template})
 			}},
-		"Selector": {try: migrate.Selector, old: bundle("targetCustomizations: [{clusterSelector: {env: prod}, helm: {values: {note: x}}}]"), want: `"1.0.0x"`,
+		"Selector": {try: importer.Selector, old: bundle("targetCustomizations: [{clusterSelector: {env: prod}, helm: {values: {note: x}}}]"), want: `"1.0.0x"`,
 			follow: func(i *importing) { i.edit(app, "", "overlays: [{name: prod, sites: env=prod, values: {note: x}}]") }},
-		"ManySites": {try: migrate.ManySites, old: bundle("targetCustomizations:\n" + many.String()), want: `"1.0.0x"`, follow: func(i *importing) {
+		"ManySites": {try: importer.ManySites, old: bundle("targetCustomizations:\n" + many.String()), want: `"1.0.0x"`, follow: func(i *importing) {
 			i.write(texts{app: "path: ../../manifests/till\nvariables: {note: {type: string}}\nvalues: {note: '${note}'}", oslo: "site: oslo\nvariables: {note: x}"})
 		}},
-		"SecondApp": {try: migrate.SecondApp, old: bundle("defaultNamespace: shop" + forProd + "defaultNamespace: live"), want: `"namespace":"live"`, follow: func(i *importing) {
+		"SecondApp": {try: importer.SecondApp, old: bundle("defaultNamespace: shop" + forProd + "defaultNamespace: live"), want: `"namespace":"live"`, follow: func(i *importing) {
 			i.write(texts{"apps/live/app.yaml": strings.Replace(string(i.files[app].Data), "namespace: shop", "namespace: live", 1) + "targets: [{sites: env=prod}]"})
 			i.edit(app, "", "targets: [{sites: env!=prod}]")
 		}},
-		"Dependency": {try: migrate.Dependency, old: bundle("dependsOn: [{name: other-db}]"), want: `"1.0.0"`, follow: func(i *importing) {
+		"Dependency": {try: importer.Dependency, old: bundle("dependsOn: [{name: other-db}]"), want: `"1.0.0"`, follow: func(i *importing) {
 			i.write(texts{"apps/db/app.yaml": "", "apps/db/m.yaml": mapWith("db", "")})
 			i.edit(app, "", "dependsOn: [db]")
 		}},
-		"Combine": {try: migrate.Combine, inPlan: true, want: `"a":"b"`, old: texts{
+		"Combine": {try: importer.Combine, inPlan: true, want: `"a":"b"`, old: texts{
 			"old/cluster/k.yaml": fluxSync("till", "path: till, postBuild: {substitute: {a: b}}"), "old/till/m.yaml": mapWith("till", "a: '${a}'"),
 			"a/app.yaml": "path: ../old/cluster\nvariables: {c: {type: string}}",
 		}, follow: func(i *importing) { i.edit("till/app.yaml", "variables:\n", "variables:\n      c: {type: string}\n") }},
-		"UseImport": {try: migrate.UseImport, inPlan: true, want: "menu-settings", old: texts{
+		"UseImport": {try: importer.UseImport, inPlan: true, want: "menu-settings", old: texts{
 			"a/app.yaml": "path: ../clusters/oslo", "clusters/oslo/k.yaml": fluxSync("shop", "path: shop"), "shop/menu/m.yaml": mapWith("settings", ""),
 			"shop/menu/kustomization.yaml": "namePrefix: menu-\n" + tillKustomization,
 		}, follow: again(func(*importing) {})},
-		"GiveSource": {try: migrate.GiveSource, want: `"name":"menu"`, old: texts{
+		"GiveSource": {try: importer.GiveSource, want: `"name":"menu"`, old: texts{
 			"clusters/oslo/k.yaml": strings.Replace(fluxSync("menu", ""), "kind: GitRepository, name: flux-system", "kind: OCIRepository, name: shop", 1) +
 				"---\n" + fluxSource + "kind: OCIRepository\nspec: {url: 'oci://registry.example/menu'}",
 		}, follow: again(func(i *importing) {
 			i.options.Sources = map[string]fs.FS{"oci://registry.example/menu": i.asFiles(texts{"m.yaml": mapWith("menu", "")})}
 		})},
-		"GivePath": {try: migrate.GivePath, want: `"city":"Oslo"`, old: texts{
+		"GivePath": {try: importer.GivePath, want: `"city":"Oslo"`, old: texts{
 			"north/a.yaml": argoApp("menu", "source: {"+ownRepository+", path: menu/oslo}"), "menu/oslo/m.yaml": mapWith("menu", "city: Oslo"),
 			"south/a.yaml": argoApp("menu", "source: {"+ownRepository+", path: menu/rome}"), "menu/rome/m.yaml": mapWith("menu", "city: Rome"),
 		}, follow: again(func(i *importing) {
 			i.options.Paths = []render.ImportPath{{Site: "oslo", Dir: "north"}, {Site: "rome", Dir: "south"}}
 		})},
-		"GiveFile": {try: migrate.GiveFile, want: `"name":"menu"`,
+		"GiveFile": {try: importer.GiveFile, want: `"name":"menu"`,
 			old:    texts{"set.yaml": argoObject("ApplicationSet", "menu", "generators: [{clusters: {}}]"+ofSet), "menu/m.yaml": mapWith("menu", "")},
 			follow: again(func(i *importing) { i.options.Clusters = []byte(argoClusters(1)) })},
-		"GiveBase": {try: migrate.GiveBase, want: `"name":"late"`,
+		"GiveBase": {try: importer.GiveBase, want: `"name":"late"`,
 			old:    texts{"clusters/oslo/k.yaml": fluxSync("shop", "path: shop"), "shop/kustomization.yaml": "resources: ['https://ORIGIN/late/m.yaml']"},
 			follow: again(func(*importing) { origin.Put("/late/m.yaml", []byte(mapWith("late", ""))) })},
-		"Correct": {try: migrate.Correct, old: texts{"clusters/oslo/k.yaml": fluxSync("shop", "path: shop")}, want: `"name":"menu"`,
+		"Correct": {try: importer.Correct, old: texts{"clusters/oslo/k.yaml": fluxSync("shop", "path: shop")}, want: `"name":"menu"`,
 			follow: again(func(i *importing) { i.old["shop/m.yaml"] = mapWith("menu", "") })},
-		"Unsupported": {try: migrate.Unsupported, want: `"name":"menu"`,
+		"Unsupported": {try: importer.Unsupported, want: `"name":"menu"`,
 			old: texts{"set.yaml": argoObject("ApplicationSet", "menu", "generators: [{pullRequest: {}}]"+ofSet), "menu/m.yaml": mapWith("menu", "")},
 			follow: again(func(i *importing) {
 				i.old["set.yaml"] = argoObject("Application", "menu", "destination: {name: oslo}, source: {"+ownRepository+", path: menu}")
@@ -195,7 +195,7 @@ func remedyCases(origin *remotetest.Origin, packaged []byte) map[string]remedyCa
 func TestEveryRemedyWorks(t *testing.T) {
 	origin := tillOrigin(t)
 	cases := remedyCases(origin, remotetest.Package(t, "till", "3.0.0", nil))
-	file := checktest.Must(parser.ParseFile(token.NewFileSet(), "internal/migrate/advice.go", nil, 0))
+	file := checktest.Must(parser.ParseFile(token.NewFileSet(), "importer/advice.go", nil, 0))
 	ast.Inspect(file, func(n ast.Node) bool {
 		if spec, ok := n.(*ast.ValueSpec); ok && fmt.Sprint(spec.Type) == "Remedy" && cases[spec.Names[0].Name].follow == nil {
 			t.Errorf("no case follows the remedy %s", spec.Names[0].Name)

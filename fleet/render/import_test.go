@@ -10,9 +10,9 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/atollhq/atoll/fleet/archive"
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/render/archive"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 )
 
 const ownRepository = "repoURL: 'https://git.example.com/shops.git'"

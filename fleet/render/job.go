@@ -13,9 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	kubejson "k8s.io/apimachinery/pkg/runtime/serializer/json"
 
-	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi/runapi"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/render/schema"
-	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )

@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
+	"github.com/atollhq/atoll/fleet/api/hubapi/runapi"
 	"github.com/atollhq/atoll/fleet/render"
 )
 

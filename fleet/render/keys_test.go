@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 )
 
 const (

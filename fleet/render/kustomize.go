@@ -15,11 +15,11 @@ import (
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 	kyaml "sigs.k8s.io/kustomize/kyaml/yaml"
 
-	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/render/apart"
-	"github.com/atollhq/atoll/fleet/render/internal/kustomization"
-	"github.com/atollhq/atoll/fleet/render/internal/layerfs"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/fetch"
+	"github.com/atollhq/atoll/fleet/render/kustomization"
+	"github.com/atollhq/atoll/fleet/render/layerfs"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 const originAnnotation = "config.kubernetes.io/origin"

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/render/internal/migrate"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/importer"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -24,7 +24,7 @@ const (
 // equivalent app.yaml in place of theirs, and the rest gets a warning.
 type leftovers struct {
 	*work
-	translator migrate.Repository
+	translator importer.Repository
 	dirs       []string // of the apps that were proposed
 }
 
@@ -34,7 +34,7 @@ func (w *work) explainLeftovers(ctx context.Context) {
 		return
 	}
 	patterns := secretPatterns()
-	l := &leftovers{work: w, translator: migrate.Repository{Files: w.fleet.Files, IsSecret: func(key, value string) bool {
+	l := &leftovers{work: w, translator: importer.Repository{Files: w.fleet.Files, IsSecret: func(key, value string) bool {
 		return (secretKey.MatchString(key) && !referenceKey.MatchString(key) && value != "" && !notSecret.MatchString(value)) ||
 			slices.ContainsFunc(patterns, func(p secretPattern) bool { return p.pattern.MatchString(value) })
 	}}}
@@ -57,7 +57,7 @@ func (l *leftovers) explainBundle(file string) {
 		return
 	}
 	data, _ := repo.ReadFile(l.fleet.Files, file) // an unreadable file looks like nothing
-	if _, bad := repo.ParseYAML(file, data); len(bad) > 0 && migrate.LooksLikeBundle(data) {
+	if _, bad := repo.ParseYAML(file, data); len(bad) > 0 && importer.LooksLikeBundle(data) {
 		bad[0].Text = "seems to be a bundle file of Rancher Fleet, but cannot be translated: " + bad[0].Text
 		l.warnOf(bad[0])
 		return
@@ -154,7 +154,7 @@ func (l *leftovers) refusal(o *object, variants []*variant) repo.Finding {
 // translate proposes an app for a HelmRelease or a Kustomization. variants are those of the app that holds it.
 func (l *leftovers) translate(o *object, variants []*variant) (try, text string) {
 	app := variants[0].app
-	flux := migrate.Flux{App: app, File: o.file, Dir: app.Dir, Variants: make([]migrate.Variant, len(app.Overlays)+1)}
+	flux := importer.Flux{App: app, File: o.file, Dir: app.Dir, Variants: make([]importer.Variant, len(app.Overlays)+1)}
 	alone := o.kind() == "HelmRelease"
 	for i := range flux.Variants {
 		for _, other := range objectsWith(variants, i) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 func TestPodSecurityWarnings(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"strconv"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/render/internal/marks"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/marks"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // This file applies the marks of Argo CD, Flux and Helm to a variant.

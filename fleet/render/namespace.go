@@ -1,6 +1,6 @@
 package render
 
-import "github.com/atollhq/atoll/fleet/repo"
+import "github.com/atollhq/atoll/fleet/render/repo"
 
 func (w *work) setNamespace(v *variant, o *object) {
 	app := v.app

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/render/schema"
-	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )

@@ -3,7 +3,7 @@ package render
 import (
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/contract/device"
 	"github.com/atollhq/atoll/internal/contract/settings"
 )

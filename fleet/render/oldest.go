@@ -2,7 +2,7 @@ package render
 
 import (
 	"github.com/atollhq/atoll/fleet/internal/skew"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // oldest returns the oldest version of Kubernetes that objects must suit: what fleet.yaml says, or an even older one that a site runs.

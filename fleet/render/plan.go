@@ -15,7 +15,7 @@ import (
 	"k8s.io/utils/lru"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/link/content"
 	"github.com/atollhq/atoll/internal/prose"
 )
 

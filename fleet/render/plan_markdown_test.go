@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // outsideCode returns the lines outside fenced blocks, and fails if a line inside could end its block or be a command.

@@ -6,7 +6,7 @@ import (
 	"testing/fstest"
 
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // tillWith is a Deployment of two restricted pods. container holds further keys, and ends in a comma.

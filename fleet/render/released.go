@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // What sites have already gets a warning where something new is refused. A stricter check then blocks no unrelated push.

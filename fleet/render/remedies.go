@@ -4,9 +4,9 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/internal/textfile"
-	"github.com/atollhq/atoll/fleet/render/internal/check"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/check"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/textfile"
 )
 
 var ownersCommand = regexp.MustCompile("`atoll fleet (lock|secret encrypt|secret recipient)( --team)?")

@@ -8,13 +8,13 @@ import (
 	"io/fs"
 	"sync"
 
-	"github.com/atollhq/atoll/fleet/archive"
-	"github.com/atollhq/atoll/fleet/internal/fetch"
-	"github.com/atollhq/atoll/fleet/internal/lockfile"
-	"github.com/atollhq/atoll/fleet/internal/textfile"
-	"github.com/atollhq/atoll/fleet/render/internal/chartdeps"
-	"github.com/atollhq/atoll/fleet/repo"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/fleet/render/archive"
+	"github.com/atollhq/atoll/fleet/render/fetch"
+	"github.com/atollhq/atoll/fleet/render/helm/chartdeps"
+	"github.com/atollhq/atoll/fleet/render/lockfile"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/textfile"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Remote fetches and keeps the charts, kustomize bases and files that fleet.lock pins.

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/atollhq/atoll/fleet/internal/fetch"
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/render/fetch"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 )
 
 // referring is a fleet with one site and one app, whose files are in a/. ORIGIN stands for the host of the origin.

@@ -20,10 +20,10 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/render/apart"
-	"github.com/atollhq/atoll/fleet/render/internal/check"
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
+	"github.com/atollhq/atoll/fleet/render/check"
+	"github.com/atollhq/atoll/fleet/render/manifest"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/render/schema"
-	"github.com/atollhq/atoll/fleet/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 

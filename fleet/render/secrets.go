@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/manifest"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // ClearTextAnnotation with the value "allowed" lets a Secret pass that holds nothing worth hiding.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/mcs"
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
+	"github.com/atollhq/atoll/fleet/render/manifest"
 )
 
 func serviceCRDs() builtinCRDs {

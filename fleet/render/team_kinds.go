@@ -9,7 +9,7 @@ import (
 	kubeschema "k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/atollhq/atoll/fleet/internal/team"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // platformVariants returns the platform's released apps, which define kinds and classes for teams.

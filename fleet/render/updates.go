@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/render/internal/check"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/check"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
 

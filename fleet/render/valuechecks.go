@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/render/internal/holes"
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/holes"
+	"github.com/atollhq/atoll/fleet/render/manifest"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/prose"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing/fstest"
 
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // Apps with equal declarations are resolved once for each site. That must hide neither an app's own value or limit,

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/fetch"
-	"github.com/atollhq/atoll/fleet/internal/substitute"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/fetch"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/substitute"
 	"github.com/atollhq/atoll/pkg/config"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/render/internal/holes"
+	"github.com/atollhq/atoll/fleet/render/holes"
 )
 
 // emptyText is a variable whose value is always "". A string that is exactly ${lanes} takes the variable's type, and

@@ -5,7 +5,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
+	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"

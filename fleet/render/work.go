@@ -5,11 +5,11 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/skew"
-	"github.com/atollhq/atoll/fleet/render/internal/check"
-	"github.com/atollhq/atoll/fleet/render/internal/holes"
-	"github.com/atollhq/atoll/fleet/render/internal/manifest"
+	"github.com/atollhq/atoll/fleet/render/check"
+	"github.com/atollhq/atoll/fleet/render/holes"
+	"github.com/atollhq/atoll/fleet/render/manifest"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/render/schema"
-	"github.com/atollhq/atoll/fleet/repo"
 )
 
 // work is the state of one rendering.

@@ -7,8 +7,8 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/render/internal/worker"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/worker"
 )
 
 // Defaults of Limits.

@@ -9,13 +9,13 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/lru"
 
-	"github.com/atollhq/atoll/fleet/archive"
 	"github.com/atollhq/atoll/fleet/git"
-	"github.com/atollhq/atoll/fleet/internal/fetch"
 	"github.com/atollhq/atoll/fleet/internal/team"
-	"github.com/atollhq/atoll/fleet/internal/unpack"
-	"github.com/atollhq/atoll/fleet/render/internal/worker"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/archive"
+	"github.com/atollhq/atoll/fleet/render/fetch"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/unpack"
+	"github.com/atollhq/atoll/fleet/render/worker"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 

@@ -3,8 +3,8 @@ package render
 import (
 	"k8s.io/utils/lru"
 
-	"github.com/atollhq/atoll/fleet/render/internal/worker"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/worker"
 )
 
 // activity is what a worker is doing. A killed worker cannot tell, so the parent learns of each activity beforehand.

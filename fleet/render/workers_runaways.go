@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 const maxRunaways = 256

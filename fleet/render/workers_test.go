@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/render"
-	"github.com/atollhq/atoll/fleet/repo"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/atollhq/atoll/fleet/internal/unpack"
-	"github.com/atollhq/atoll/fleet/render/internal/worker"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/fleet/render/unpack"
+	"github.com/atollhq/atoll/fleet/render/worker"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Unpack is an unpack.Runner. Nil Workers unpack in this process.

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/archive"
-	"github.com/atollhq/atoll/fleet/internal/fetch/remotetest"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/fleet/render/archive"
+	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 	"github.com/atollhq/atoll/internal/checktest"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // hugeZip is only a directory, whose entries archive/zip holds in memory before anyone can count them.

@@ -19,8 +19,8 @@ import (
 	"filippo.io/age/armor"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/yamlfile"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // EncryptedKeys are the fields that Encrypt encrypts: what a Secret hides.

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/yamlfile"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // maxFileBytes bounds an encrypted file. Kubernetes takes no larger Secret.

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // A reference stands for encrypted content of a file: ENC[sops-file:ID:PART]. ID is a digest of the encrypted file, so

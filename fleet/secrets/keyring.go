@@ -11,8 +11,8 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Keyring are the hub's keys for secrets in Git: the first one is what people encrypt to, all open what was encrypted to them before.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/checktest"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func TestOnlyItsOwnKeyOpensATeamsSecret(t *testing.T) {

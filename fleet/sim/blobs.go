@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/link/content"
 )
 
 // blobCache holds each blob once for all sites: what a site checks is what came over its line.

@@ -13,8 +13,8 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/atollhq/atoll/fleet/channel"
-	"github.com/atollhq/atoll/fleet/internal/agent/imagefetch"
+	"github.com/atollhq/atoll/fleet/agent/images/imagefetch"
+	"github.com/atollhq/atoll/fleet/link/channel"
 	"github.com/atollhq/atoll/internal/contract/imagesource"
 	"github.com/atollhq/atoll/internal/retry"
 )

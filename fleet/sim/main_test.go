@@ -3,7 +3,7 @@ package sim_test
 import (
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/leaktest"
+	"github.com/atollhq/atoll/fleet/internal/leaktest"
 )
 
 func TestMain(m *testing.M) { leaktest.Main(m) }

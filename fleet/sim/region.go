@@ -11,9 +11,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/hub/regionlink"
-	"github.com/atollhq/atoll/fleet/internal/hubapi/regionapi"
+	"github.com/atollhq/atoll/fleet/hub/regions/regionlink"
 )
 
 // RegionConfig is what RunRegion needs.

@@ -16,11 +16,11 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/atollhq/atoll/fleet/access"
+	"github.com/atollhq/atoll/fleet/agent/runs/runsite"
+	"github.com/atollhq/atoll/fleet/agent/runs/runsite/memory"
+	"github.com/atollhq/atoll/fleet/api/hubapi/runapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/agent/runsite"
-	"github.com/atollhq/atoll/fleet/internal/agent/runsite/memory"
-	"github.com/atollhq/atoll/fleet/internal/hubapi/runapi"
+	"github.com/atollhq/atoll/fleet/hub/access"
 )
 
 // runs is a site's part in one-off runs: the real runner, on a datastore and an API server in memory.

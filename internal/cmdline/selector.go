@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Selector declares --sites, --selector and -l. Commands read "sites", which holds all selectors of the line.

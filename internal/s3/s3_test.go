@@ -18,9 +18,9 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/s3"
 	"github.com/atollhq/atoll/internal/s3/s3test"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 var must = checktest.NoError

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/checktest"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // pair returns the two ends of a stream that passes a Relay.

@@ -13,7 +13,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // ErrNewer is returned for a record of a format that this binary does not know.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/versioned"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 type record struct {

@@ -10,12 +10,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
-	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/hostcheck"
+	"github.com/atollhq/atoll/pkg/host/hostcheck"
+	"github.com/atollhq/atoll/pkg/images/registries"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/runtime/registries"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

@@ -15,15 +15,15 @@ import (
 	"github.com/urfave/cli/v2"
 
 	fleetcli "github.com/atollhq/atoll/fleet/cli"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
-	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/cli/backup"
 	"github.com/atollhq/atoll/pkg/cli/datastore"
 	"github.com/atollhq/atoll/pkg/cli/snapshot"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

@@ -15,11 +15,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/internal/devices"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/devices"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func deviceCommand(s Streams) *cli.Command {

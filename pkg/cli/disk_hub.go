@@ -12,14 +12,14 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/fleet/link/enrol"
+	"github.com/atollhq/atoll/fleet/link/proof"
 	"github.com/atollhq/atoll/internal/contract/diskkey"
 	"github.com/atollhq/atoll/internal/pathmtu"
+	component "github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/unlock"
 	"github.com/atollhq/atoll/pkg/node"
-	component "github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/security/unlock"
 )
 
 // diskHubGuest tells the disk how this server reaches its hub, for the time when the settings are locked away.

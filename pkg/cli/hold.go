@@ -17,10 +17,10 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const maxHoldReason = 200 // characters, which leaves room for the rest of an app's status line

@@ -20,10 +20,10 @@ import (
 	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/hub/backup"
 	"github.com/atollhq/atoll/fleet/render"
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/quantity"
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/kube/process"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/internal/quantity"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func hubRenderFlags() []cli.Flag {

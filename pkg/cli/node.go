@@ -10,12 +10,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

@@ -13,15 +13,15 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/retired"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/peers"
-	"github.com/atollhq/atoll/pkg/internal/retire"
+	"github.com/atollhq/atoll/pkg/formation/retire"
+	"github.com/atollhq/atoll/pkg/network/peers"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 )
 

@@ -2,9 +2,9 @@ package cli
 
 import (
 	"github.com/atollhq/atoll/fleet/agent"
-	"github.com/atollhq/atoll/fleet/channel"
-	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/pkg/internal/appcerts"
+	"github.com/atollhq/atoll/fleet/link/channel"
+	"github.com/atollhq/atoll/fleet/link/enrol"
+	"github.com/atollhq/atoll/pkg/security/appcerts"
 )
 
 // certificateHub lets the site ask for its intermediate CA over the agent's channel.

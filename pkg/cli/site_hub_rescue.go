@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/channel"
-	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/reach"
-	"github.com/atollhq/atoll/pkg/internal/hostupdate"
+	"github.com/atollhq/atoll/fleet/link/channel"
+	"github.com/atollhq/atoll/fleet/link/enrol"
+	"github.com/atollhq/atoll/fleet/link/reach"
+	component "github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/node"
-	component "github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/upgrade/hostupdate"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

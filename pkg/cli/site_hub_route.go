@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 
-	"github.com/atollhq/atoll/pkg/internal/egress"
+	"github.com/atollhq/atoll/pkg/network/egress"
 )
 
 // hubRoutes combines the node's and the site's settings for connections to the hub.

@@ -11,14 +11,14 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
 	contract "github.com/atollhq/atoll/internal/contract/rekey"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/argument"
 	"github.com/atollhq/atoll/pkg/formation/identity"
-	"github.com/atollhq/atoll/pkg/internal/rekey"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/security/rekey"
 	"github.com/atollhq/atoll/pkg/status"
 )
 

@@ -14,14 +14,14 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/pkg/status"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/network/porttest"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // On a server, kubectl reaches any API server that is well, unless somebody says where to go.

@@ -18,18 +18,18 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/contract/operation"
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/kubeminor"
-	"github.com/atollhq/atoll/pkg/internal/maintenance"
-	"github.com/atollhq/atoll/pkg/internal/unlock"
-	"github.com/atollhq/atoll/pkg/internal/volume/admin"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/security/unlock"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/upgrade"
+	"github.com/atollhq/atoll/pkg/upgrade/kubeminor"
+	"github.com/atollhq/atoll/pkg/upgrade/maintenance"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
+	"github.com/atollhq/atoll/pkg/volume/admin"
 )
 
 func upgradeCommand(s Streams) *cli.Command {

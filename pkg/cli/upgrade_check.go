@@ -14,11 +14,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/kubeminor"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/pkg/upgrade"
+	"github.com/atollhq/atoll/pkg/upgrade/kubeminor"
 )
 
 // upgradeCheckCommand is called by other versions of atoll and of the installer, so its arguments must stay as they are.

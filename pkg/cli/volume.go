@@ -11,14 +11,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/cli/volume"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/volume/admin"
-	"github.com/atollhq/atoll/pkg/internal/volume/report"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/storage"
+	"github.com/atollhq/atoll/pkg/volume/admin"
+	"github.com/atollhq/atoll/pkg/volume/localpath"
+	"github.com/atollhq/atoll/pkg/volume/report"
 )
 
 // resetWithin is for one volume: the pods of a node that has just gone are ended after a minute.
@@ -74,7 +74,7 @@ func volumeReset(s Streams) *cli.Command {
 				return nil
 			}
 			for _, pv := range volumes {
-				fmt.Fprintf(s.Out, "%s\t%s\n", storage.ClaimOf(&pv), storage.NodeOf(&pv))
+				fmt.Fprintf(s.Out, "%s\t%s\n", localpath.ClaimOf(&pv), localpath.NodeOf(&pv))
 			}
 			for _, v := range replicated {
 				var nodes []string
@@ -94,10 +94,10 @@ func volumeReset(s Streams) *cli.Command {
 // volumesToReset are those of the claims that were named, or else all that are lost.
 func volumesToReset(ctx context.Context, client kubernetes.Interface, names []string) (volumes []corev1.PersistentVolume, err error) {
 	if len(names) == 0 {
-		return storage.Lost(ctx, client)
+		return localpath.Lost(ctx, client)
 	}
 	for _, name := range names {
-		pv, err := storage.VolumeOfClaim(ctx, client, name)
+		pv, err := localpath.VolumeOfClaim(ctx, client, name)
 		if err != nil {
 			return nil, err
 		}
@@ -110,10 +110,10 @@ func resetVolumes(ctx context.Context, s Streams, client kubernetes.Interface, v
 	var errs []error
 	for _, pv := range volumes {
 		within, cancel := context.WithTimeout(ctx, resetWithin)
-		err := storage.Reset(within, client, pv)
+		err := localpath.Reset(within, client, pv)
 		cancel()
 		if err == nil {
-			fmt.Fprintf(s.Err, "%s begins with an empty volume.\n", storage.ClaimOf(&pv))
+			fmt.Fprintf(s.Err, "%s begins with an empty volume.\n", localpath.ClaimOf(&pv))
 		}
 		errs = append(errs, err)
 	}

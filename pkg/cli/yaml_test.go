@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/internal/checktest"
-	"github.com/atollhq/atoll/pkg/deploy"
+	"github.com/atollhq/atoll/pkg/kube/deploy"
 )
 
 // TestEveryYAMLFileHasTheSameReader gives each bad file to each place where a command reads YAML.

@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Part is a component that --disable can leave out.

@@ -13,8 +13,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/yamlfile"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // maxFileBytes bounds a configuration file. A real one has a few hundred bytes; what is larger was not meant to be one.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // foreign is a K3s setting that atoll does not have.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // ErrInvalid is in the chain of every error that Load, Validate and UsageError return: somebody asked wrongly (exit code 2).

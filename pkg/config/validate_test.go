@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func addr(s string) netip.Addr     { return netip.MustParseAddr(s) }

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore/group"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func TestSpaceVerdict(t *testing.T) {

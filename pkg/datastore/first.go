@@ -16,11 +16,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/versioned"
-	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/datastore/peer"
 	"github.com/atollhq/atoll/pkg/datastore/state"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // askPeerWithin bounds a question to a member that may be off.

@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
-	"github.com/atollhq/atoll/pkg/internal/lantcp"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/network/lantcp"
 )
 
 // Peers is how a member reaches the others and they reach it. Connections are authenticated in both directions, or do not leave the machine.

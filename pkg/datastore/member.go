@@ -18,14 +18,14 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/datastore/etcdapi"
 	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/lease"
 	"github.com/atollhq/atoll/pkg/datastore/peer"
 	"github.com/atollhq/atoll/pkg/datastore/state"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/run"
 )
 
 // member is a Store while it serves: its parts, opened.

@@ -18,11 +18,11 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/state"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // mendAgain is when a member whose data is sound but for some values tries again to fetch it anew, after an attempt in vain.

@@ -21,11 +21,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/datastore/group"
 	"github.com/atollhq/atoll/pkg/datastore/state"
 	"github.com/atollhq/atoll/pkg/network/porttest"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // flipBit changes one bit of a value in the file of a member that does not run.

@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore/state"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // saved writes a snapshot of a member with one key, as `snapshot save` does.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore/etcdapi"
 	"github.com/atollhq/atoll/pkg/datastore/group"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Times are the 99th percentile of how long the disk takes to sync the log.

@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/internal/needtest"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/network/porttest"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // TestStartsOnAFullDisk: whoever frees space needs a datastore that runs.

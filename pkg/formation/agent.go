@@ -15,10 +15,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/atomicfile"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // AgentConfig is what a node needs that joins a site.

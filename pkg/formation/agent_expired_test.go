@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // A till is off for two years, and all tokens of before have ended. Only its certificates' time is forgiven.

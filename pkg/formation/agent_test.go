@@ -19,7 +19,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 type member struct {

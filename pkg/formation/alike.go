@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/formation/forming"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // unlike returns how this box differs from another one in a setting that all servers of a site must have alike; nil when nothing is known to

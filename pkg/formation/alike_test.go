@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Boxes that were given different settings do not become one site, and say why.

@@ -9,9 +9,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/internal/peers/peercert"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/network/peers/peercert"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // TokenStore finds tokens that expire.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/forming"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // ErrTwoGroups tells that servers of one site run as two groups, each with data of its own.

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // standingOf is a group that does so.

@@ -14,13 +14,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/identity"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 func siteToken(t testing.TB, servers int) sitetoken.Token {

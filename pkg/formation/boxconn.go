@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/formation/identity"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Boxes have no authority in common before they are members. A connection between two is TLS 1.3 in which both show the certificate of

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/atomicfile"
 	"github.com/atollhq/atoll/pkg/formation/identity"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // seatsOf are members that were told beforehand.

@@ -24,7 +24,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // Application protocols (ALPN) beside that of the API server, on the one port of a server.

@@ -19,8 +19,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // Failures of a join that the joining side finds; use errors.Is. Those that the server finds are with problem.go.

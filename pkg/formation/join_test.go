@@ -23,9 +23,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // site is a server with everything real but the API server behind it.

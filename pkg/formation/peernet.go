@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/formation/identity"
-	"github.com/atollhq/atoll/pkg/internal/lantcp"
+	"github.com/atollhq/atoll/pkg/network/lantcp"
 )
 
 // A member of the datastore has a URL for the others that names its key and no place: https://<fingerprint>.box:6443. It never changes.

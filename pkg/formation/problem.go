@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Refusals that callers decide on; use errors.Is.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // Nodes of the site, and nobody else, get a program that a server has.

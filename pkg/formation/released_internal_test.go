@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/internal/needtest"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // tests/compat/record runs this file in the first release's source, to confirm that these are the release's values.

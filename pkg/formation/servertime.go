@@ -12,8 +12,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/internal/peers/peercert"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/network/peers/peercert"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // TimePath is where a server tells its time to nodes, whether they have joined or not.

@@ -4,7 +4,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // The token of a site is on every box, and in the notes of whoever set them up. So it is no reason to believe a box that says that the site goes on without

@@ -17,9 +17,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // SupervisorConfig is what the supervisor of a server needs.

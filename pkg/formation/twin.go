@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // A disk that is copied makes a twin: a second box with the same key. Two members of the datastore with one id would both vote and

@@ -7,9 +7,9 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/atollhq/atoll/pkg/internal/retire"
-	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/formation/retire"
+	"github.com/atollhq/atoll/pkg/upgrade/upgrader"
 )
 
 // errAgain is the failure of a part that wants the node to start anew, in an environment that has changed.

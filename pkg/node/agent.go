@@ -6,15 +6,15 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/atollhq/atoll/internal/lean"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/failover"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/kube/failover"
-	"github.com/atollhq/atoll/pkg/lean"
-	"github.com/atollhq/atoll/pkg/node/internal/apiservers"
-	"github.com/atollhq/atoll/pkg/node/internal/clocksync"
-	"github.com/atollhq/atoll/pkg/node/internal/join"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/host/clocksync"
+	"github.com/atollhq/atoll/pkg/node/apiservers"
+	"github.com/atollhq/atoll/pkg/node/join"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // RunAgent runs a node without control plane until ctx ends or a part fails that cannot be started again.

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
-	"github.com/atollhq/atoll/pkg/internal/appcerts"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/security/appcerts"
 )
 
 // addAppCertificates must come before the informers and the guests. rights is ready when the API knows its role.

@@ -11,17 +11,17 @@ import (
 
 	repository "github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/internal/s3"
+	"github.com/atollhq/atoll/pkg/backup/sitebackup"
+	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
+	"github.com/atollhq/atoll/pkg/backup/snapshot"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/egress"
-	"github.com/atollhq/atoll/pkg/internal/peers"
-	"github.com/atollhq/atoll/pkg/internal/sitebackup"
-	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
-	"github.com/atollhq/atoll/pkg/node/internal/backup"
-	"github.com/atollhq/atoll/pkg/node/internal/recovery"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/run"
-	"github.com/atollhq/atoll/pkg/snapshot"
+	"github.com/atollhq/atoll/pkg/network/egress"
+	"github.com/atollhq/atoll/pkg/network/peers"
+	"github.com/atollhq/atoll/pkg/node/backup"
+	"github.com/atollhq/atoll/pkg/node/recovery"
 )
 
 // RestoreVolumesMark is the file, below the data directory, by which `atoll snapshot restore` asks the site to restore

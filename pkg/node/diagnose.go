@@ -7,7 +7,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/diagnose"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/node/internal/registration"
+	"github.com/atollhq/atoll/pkg/node/registration"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/version"
 )

@@ -1,9 +1,9 @@
 package node
 
 import (
-	"github.com/atollhq/atoll/pkg/internal/unlock"
-	"github.com/atollhq/atoll/pkg/node/internal/diskpeers"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/security/diskpeers"
+	"github.com/atollhq/atoll/pkg/security/unlock"
 )
 
 // UseDisk gives a node its unlocked disk before it runs.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // TestNewAddressOnAFullDisk: after a power cut the router gives a server whose disk is full another address, for which it needs certificates before its datastore.

@@ -7,14 +7,14 @@ import (
 
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/proxy"
+	"github.com/atollhq/atoll/pkg/network/clusterdns"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/network/dns"
-	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
-	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
-	"github.com/atollhq/atoll/pkg/node/internal/layout"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/node/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/layout"
 )
 
 // addDNS adds the cluster DNS server, which listens on the gateway address of the pod network.

@@ -6,12 +6,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/internal/contract/need"
-	"github.com/atollhq/atoll/pkg/kube/failover"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/failover"
+	"github.com/atollhq/atoll/pkg/failover/liveness"
 	"github.com/atollhq/atoll/pkg/network/vip"
-	"github.com/atollhq/atoll/pkg/node/internal/health"
-	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
-	"github.com/atollhq/atoll/pkg/node/internal/liveness"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/node/kubeargs"
+	"github.com/atollhq/atoll/pkg/status/health"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

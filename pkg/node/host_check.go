@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/hostcheck"
-	"github.com/atollhq/atoll/pkg/node/internal/health"
+	"github.com/atollhq/atoll/pkg/host/hostcheck"
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/pkg/status/health"
 )
 
 // CheckMachine makes all checks for a machine on which nothing of atoll need be installed yet. It leaves nothing behind.

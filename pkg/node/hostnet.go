@@ -4,10 +4,10 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/atollhq/atoll/pkg/internal/hostnet"
-	"github.com/atollhq/atoll/pkg/node/internal/health"
-	"github.com/atollhq/atoll/pkg/node/internal/networks"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/network/hostnet"
+	"github.com/atollhq/atoll/pkg/network/networks"
+	"github.com/atollhq/atoll/pkg/status/health"
 )
 
 // addHostNetwork adds the repair of the host's network. It must follow the components that fill n.hostnet.

@@ -8,16 +8,16 @@ import (
 
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/ingress/controller"
-	"github.com/atollhq/atoll/pkg/internal/ingress/gateway"
-	"github.com/atollhq/atoll/pkg/internal/ingress/ingresses"
-	"github.com/atollhq/atoll/pkg/internal/ingress/route"
-	"github.com/atollhq/atoll/pkg/internal/ingress/source"
-	"github.com/atollhq/atoll/pkg/internal/ingress/supervisor"
+	"github.com/atollhq/atoll/pkg/ingress/controller"
+	"github.com/atollhq/atoll/pkg/ingress/gateway"
+	"github.com/atollhq/atoll/pkg/ingress/ingresses"
+	"github.com/atollhq/atoll/pkg/ingress/route"
+	"github.com/atollhq/atoll/pkg/ingress/source"
+	"github.com/atollhq/atoll/pkg/ingress/supervisor"
+	"github.com/atollhq/atoll/pkg/network/exposure"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
-	"github.com/atollhq/atoll/pkg/node/internal/exposure"
-	"github.com/atollhq/atoll/pkg/run"
 )
 
 // addIngress adds the ingress proxy and its controller. site is ready when the API knows their rights. server is nil on

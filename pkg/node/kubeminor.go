@@ -11,13 +11,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/internal/contract/operation"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/kubeminor"
-	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
-	"github.com/atollhq/atoll/pkg/node/internal/layout"
-	"github.com/atollhq/atoll/pkg/node/internal/registration"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/node/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/layout"
+	"github.com/atollhq/atoll/pkg/node/registration"
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/pkg/upgrade/kubeminor"
 )
 
 // CheckData refuses a binary with Kubernetes 1.minor that must not run on the data of a node with these settings.

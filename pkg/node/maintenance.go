@@ -9,7 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/operation"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
-	"github.com/atollhq/atoll/pkg/internal/maintenance"
+	"github.com/atollhq/atoll/pkg/upgrade/maintenance"
 )
 
 // newMaintenance connects the site's turn to its sources, most of which start later.

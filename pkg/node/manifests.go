@@ -10,7 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/manifests"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/deploy"
+	"github.com/atollhq/atoll/pkg/kube/deploy"
 )
 
 // manifestsPart brings the site's own objects and the owner's manifests into the cluster. It is the one part that is an administrator,

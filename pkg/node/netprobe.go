@@ -6,13 +6,13 @@ import (
 
 	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 
-	"github.com/atollhq/atoll/pkg/internal/hostnet"
-	"github.com/atollhq/atoll/pkg/internal/podprobe"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/kube/proxy"
 	"github.com/atollhq/atoll/pkg/network/cni"
-	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
-	"github.com/atollhq/atoll/pkg/node/internal/netprobe"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/network/hostnet"
+	"github.com/atollhq/atoll/pkg/network/netprobe"
+	"github.com/atollhq/atoll/pkg/network/podprobe"
+	"github.com/atollhq/atoll/pkg/node/kubeargs"
 )
 
 // addProbe sets n.probe. It must follow addDNS, so that the probe stops before the DNS server does.

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/node/internal/health"
-	"github.com/atollhq/atoll/pkg/node/internal/networks"
-	"github.com/atollhq/atoll/pkg/node/internal/virtualip"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/network/networks"
+	"github.com/atollhq/atoll/pkg/network/virtualip"
+	"github.com/atollhq/atoll/pkg/status/health"
 )
 
 // furtherNetworks returns the LANs that the SiteSettings keep apart from the main one.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 
-	"github.com/atollhq/atoll/pkg/internal/hostnet"
-	"github.com/atollhq/atoll/pkg/internal/wireguard"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/network/hostnet"
+	"github.com/atollhq/atoll/pkg/network/nodeip"
 	"github.com/atollhq/atoll/pkg/network/overlay"
-	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/network/wireguard"
 )
 
 func (n *Node) podMTU() int {

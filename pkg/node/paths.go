@@ -1,6 +1,6 @@
 package node
 
-import "github.com/atollhq/atoll/pkg/node/internal/layout"
+import "github.com/atollhq/atoll/pkg/node/layout"
 
 // Fixed locations of a node, for the commands that talk to it. Package layout describes them.
 const (

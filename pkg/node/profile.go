@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/process"
-	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
-	"github.com/atollhq/atoll/pkg/node/internal/profile"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/node/kubeargs"
+	"github.com/atollhq/atoll/pkg/security/profile"
 )
 
 // chooseProfile must follow the loading of the site's settings, and precede all components.

@@ -7,16 +7,16 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/members"
-	"github.com/atollhq/atoll/pkg/node/internal/diskpeers"
-	"github.com/atollhq/atoll/pkg/node/internal/health"
-	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
-	"github.com/atollhq/atoll/pkg/node/internal/profile"
-	"github.com/atollhq/atoll/pkg/node/internal/registration"
-	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/node/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/registration"
+	"github.com/atollhq/atoll/pkg/security/diskpeers"
+	"github.com/atollhq/atoll/pkg/security/profile"
+	"github.com/atollhq/atoll/pkg/status/health"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
+	"github.com/atollhq/atoll/pkg/upgrade/upgrader"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

@@ -13,9 +13,9 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/node/internal/registration"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/node/registration"
 )
 
 // deleted shows that whose node object is deleted by a person has no password any more, and that the next machine of its name keeps its own.

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
+	"github.com/atollhq/atoll/pkg/network/nodeip"
 )
 
 // checkRanges refuses to begin a site whose ranges of pods and Services hold the LAN. One that lives is not ended for that: rangesTrouble tells.

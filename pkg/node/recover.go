@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
-	"github.com/atollhq/atoll/pkg/node/internal/recovery"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/node/recovery"
 )
 
 // RecoverSurvivor makes the stopped server with this data directory a site of its own, and returns a summary for the

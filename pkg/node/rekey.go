@@ -1,11 +1,11 @@
 package node
 
 import (
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/rekey"
-	"github.com/atollhq/atoll/pkg/node/internal/backup"
-	"github.com/atollhq/atoll/pkg/node/internal/rekeying"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/node/backup"
+	"github.com/atollhq/atoll/pkg/security/rekey"
+	"github.com/atollhq/atoll/pkg/security/rekeying"
 )
 
 // openKeys completes a rekey's switch. It must run before anything reads a key or token.

@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
-	"github.com/atollhq/atoll/pkg/node/internal/diskreserve"
-	"github.com/atollhq/atoll/pkg/node/internal/imagepull"
-	"github.com/atollhq/atoll/pkg/node/internal/machine"
-	"github.com/atollhq/atoll/pkg/node/internal/runtimeclass"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/host/machine"
+	"github.com/atollhq/atoll/pkg/images/imagepull"
+	"github.com/atollhq/atoll/pkg/images/preload"
 	"github.com/atollhq/atoll/pkg/runtime/containerd"
-	"github.com/atollhq/atoll/pkg/runtime/images"
+	"github.com/atollhq/atoll/pkg/runtime/diskreserve"
+	"github.com/atollhq/atoll/pkg/runtime/runtimeclass"
 )
 
 // addRuntime adds what holds containers. It comes before the API, so that it stops after it: until then the kubelet looks at
@@ -93,10 +93,10 @@ func (n *Node) pauseImage() string {
 	return PauseImage
 }
 
-func (n *Node) imageLoader() *images.Loader {
-	cfg := images.Config{Socket: ContainerdSocket, Snapshotter: n.cfg.Snapshotter, Folder: n.paths.Images, RecordFile: n.paths.ImageRecord}
+func (n *Node) imageLoader() *preload.Loader {
+	cfg := preload.Config{Socket: ContainerdSocket, Snapshotter: n.cfg.Snapshotter, Folder: n.paths.Images, RecordFile: n.paths.ImageRecord}
 	if n.cfg.PauseImage == "" {
 		cfg.Always = []string{filepath.Join(n.bundle.Paths().Images, "pause.tar")}
 	}
-	return images.New(cfg, n.log)
+	return preload.New(cfg, n.log)
 }

@@ -11,17 +11,17 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/session"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/internal/egress"
-	"github.com/atollhq/atoll/pkg/internal/maintenance"
-	"github.com/atollhq/atoll/pkg/internal/peers"
-	"github.com/atollhq/atoll/pkg/internal/sessions"
-	"github.com/atollhq/atoll/pkg/node/internal/hostupdates"
-	"github.com/atollhq/atoll/pkg/node/internal/recovery"
-	"github.com/atollhq/atoll/pkg/node/internal/retirement"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/formation/retirement"
+	"github.com/atollhq/atoll/pkg/network/egress"
+	"github.com/atollhq/atoll/pkg/network/peers"
+	"github.com/atollhq/atoll/pkg/node/recovery"
+	"github.com/atollhq/atoll/pkg/security/sessions"
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/pkg/upgrade/hostupdates"
+	"github.com/atollhq/atoll/pkg/upgrade/maintenance"
 )
 
 // RescueHost is what a server has before its datastore or its API runs.

@@ -5,13 +5,13 @@ import (
 	"net/http"
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
-	"github.com/atollhq/atoll/pkg/internal/kubeminor"
-	"github.com/atollhq/atoll/pkg/internal/maintenance"
-	"github.com/atollhq/atoll/pkg/internal/peers"
-	"github.com/atollhq/atoll/pkg/internal/rekey"
-	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
-	"github.com/atollhq/atoll/pkg/internal/volume/admin"
-	"github.com/atollhq/atoll/pkg/node/internal/runconfig"
+	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
+	"github.com/atollhq/atoll/pkg/network/peers"
+	"github.com/atollhq/atoll/pkg/node/runconfig"
+	"github.com/atollhq/atoll/pkg/security/rekey"
+	"github.com/atollhq/atoll/pkg/upgrade/kubeminor"
+	"github.com/atollhq/atoll/pkg/upgrade/maintenance"
+	"github.com/atollhq/atoll/pkg/volume/admin"
 )
 
 // Settings are those of the node that runs. A command would guess them wrongly when only the service was told.

@@ -15,14 +15,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore/peer"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/forming"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
-	"github.com/atollhq/atoll/pkg/node/internal/layout"
-	"github.com/atollhq/atoll/pkg/node/internal/servertest"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/node/layout"
+	"github.com/atollhq/atoll/pkg/node/servertest"
 )
 
 // A box that was started with the token of another site takes the right one, unless it has something to lose.

@@ -7,15 +7,15 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/atollhq/atoll/pkg/internal/peers"
-	"github.com/atollhq/atoll/pkg/internal/siteimages/holder"
-	"github.com/atollhq/atoll/pkg/internal/siteimages/peer"
-	"github.com/atollhq/atoll/pkg/internal/siteimages/stager"
-	"github.com/atollhq/atoll/pkg/internal/siteimages/store"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/images/holder"
+	"github.com/atollhq/atoll/pkg/images/peer"
+	"github.com/atollhq/atoll/pkg/images/stager"
+	"github.com/atollhq/atoll/pkg/images/store"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/kube/process"
-	"github.com/atollhq/atoll/pkg/node/internal/layout"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/network/peers"
+	"github.com/atollhq/atoll/pkg/node/layout"
 )
 
 // addSiteImages adds the components by which nodes share images, and sets n.stager, which only the fleet agent of a

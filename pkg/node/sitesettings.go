@@ -11,11 +11,11 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
-	"github.com/atollhq/atoll/pkg/internal/egress"
-	"github.com/atollhq/atoll/pkg/internal/settings/controller"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/config/settings/controller"
+	"github.com/atollhq/atoll/pkg/host/hardware"
 	"github.com/atollhq/atoll/pkg/kube/election"
-	"github.com/atollhq/atoll/pkg/node/internal/hardware"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/network/egress"
 )
 
 // loadSiteSettings must run before the first HTTP request, because Go reads the proxy variables only once.

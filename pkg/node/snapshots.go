@@ -3,10 +3,10 @@ package node
 import (
 	"context"
 
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/backup/snapshot"
 	"github.com/atollhq/atoll/pkg/datastore"
-	"github.com/atollhq/atoll/pkg/node/internal/backup"
-	"github.com/atollhq/atoll/pkg/run"
-	"github.com/atollhq/atoll/pkg/snapshot"
+	"github.com/atollhq/atoll/pkg/node/backup"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

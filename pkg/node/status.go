@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/expiry"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/retire"
-	"github.com/atollhq/atoll/pkg/node/internal/health"
-	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/formation/retire"
+	"github.com/atollhq/atoll/pkg/network/nodeip"
+	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/pkg/status/health"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

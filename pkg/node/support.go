@@ -5,12 +5,12 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/internal/statuspage"
-	"github.com/atollhq/atoll/pkg/node/internal/support"
-	"github.com/atollhq/atoll/pkg/run"
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/pkg/status/statuspage"
+	"github.com/atollhq/atoll/pkg/status/support"
 )
 
 // Where the status socket serves support archives: of this node, and of all nodes of its site.

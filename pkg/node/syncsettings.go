@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/atomicfile"
 )
 
 // SyncSettings makes the configuration files durable, and the other files of the user that the node reads at its start.

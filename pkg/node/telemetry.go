@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/telemetry"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/telemetry/collect"
-	"github.com/atollhq/atoll/pkg/internal/telemetry/events"
-	"github.com/atollhq/atoll/pkg/internal/telemetry/ship"
-	"github.com/atollhq/atoll/pkg/node/internal/nodetelemetry"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/telemetry/collect"
+	"github.com/atollhq/atoll/pkg/telemetry/events"
+	"github.com/atollhq/atoll/pkg/telemetry/nodetelemetry"
+	"github.com/atollhq/atoll/pkg/telemetry/ship"
 	"github.com/atollhq/atoll/pkg/version"
 )
 

@@ -3,13 +3,13 @@ package node
 import (
 	"os"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/internal/peers"
-	"github.com/atollhq/atoll/pkg/node/internal/clocksync"
-	"github.com/atollhq/atoll/pkg/node/internal/nodeip"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/host/clocksync"
+	"github.com/atollhq/atoll/pkg/host/timesync"
+	"github.com/atollhq/atoll/pkg/network/nodeip"
+	"github.com/atollhq/atoll/pkg/network/peers"
 	"github.com/atollhq/atoll/pkg/status"
-	"github.com/atollhq/atoll/pkg/timesync"
 )
 
 // timeWatch compares a server's clock with the other servers and with sources outside the site, and answers other

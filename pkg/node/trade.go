@@ -1,8 +1,8 @@
 package node
 
 import (
-	"github.com/atollhq/atoll/pkg/node/internal/verdict"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/trade/verdict"
 )
 
 // addTrade adds the trade checks, and gives the verdict its sources. It must follow the volumes, the backups and the

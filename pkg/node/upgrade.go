@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/atollhq/atoll/pkg/node/internal/upgrader"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/pkg/upgrade/upgrader"
 )
 
 // ownProgram is the program that runs, whatever its file has become.

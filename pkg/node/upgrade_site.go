@@ -8,10 +8,10 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/atollhq/atoll/pkg/internal/egress"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/kube/election"
-	"github.com/atollhq/atoll/pkg/node/internal/backup"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/network/egress"
+	"github.com/atollhq/atoll/pkg/node/backup"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
 )

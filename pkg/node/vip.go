@@ -4,13 +4,13 @@ import (
 	"context"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/internal/volume/supervisor"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/network/vip"
-	"github.com/atollhq/atoll/pkg/node/internal/health"
-	"github.com/atollhq/atoll/pkg/node/internal/membership"
-	"github.com/atollhq/atoll/pkg/node/internal/virtualip"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/pkg/network/virtualip"
+	"github.com/atollhq/atoll/pkg/node/membership"
+	"github.com/atollhq/atoll/pkg/security/pki"
+	"github.com/atollhq/atoll/pkg/status/health"
+	"github.com/atollhq/atoll/pkg/volume/supervisor"
 )
 
 // addVIP adds what keeps the site's address on one living server.

@@ -9,18 +9,18 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/internal/volume/admin"
-	"github.com/atollhq/atoll/pkg/internal/volume/controller"
-	"github.com/atollhq/atoll/pkg/internal/volume/metrics"
-	"github.com/atollhq/atoll/pkg/internal/volume/migrate"
-	"github.com/atollhq/atoll/pkg/internal/volume/snapshots"
-	"github.com/atollhq/atoll/pkg/internal/volume/supervisor"
 	"github.com/atollhq/atoll/pkg/kube/election"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
-	"github.com/atollhq/atoll/pkg/run"
-	"github.com/atollhq/atoll/pkg/storage"
+	"github.com/atollhq/atoll/pkg/volume/admin"
+	"github.com/atollhq/atoll/pkg/volume/controller"
+	"github.com/atollhq/atoll/pkg/volume/localpath"
+	"github.com/atollhq/atoll/pkg/volume/metrics"
+	"github.com/atollhq/atoll/pkg/volume/migrate"
+	"github.com/atollhq/atoll/pkg/volume/snapshots"
+	"github.com/atollhq/atoll/pkg/volume/supervisor"
 )
 
 // volumeReportPath is where a server tells the others about its disk and its copies.
@@ -51,7 +51,7 @@ func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *
 		Quorum:  func() bool { return site.store.Status().Group.Leader != 0 },
 		Members: site.volumeMembers, Peers: site.box.Client(), Recovery: n.sessions.recovery.Last,
 		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild, WithoutClass: n.cfg.Disabled(config.ReplicatedStorage),
-		LocateVolume: storage.Locator(n.cfg.StoragePath()), Admit: snapshotter.AdmitClaim,
+		LocateVolume: localpath.Locator(n.cfg.StoragePath()), Admit: snapshotter.AdmitClaim,
 	}, n.log)
 	n.mu.Lock()
 	n.volumes = volumes

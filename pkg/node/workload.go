@@ -5,21 +5,21 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/needed"
-	"github.com/atollhq/atoll/pkg/internal/oom"
+	"github.com/atollhq/atoll/pkg/host/hardware"
+	"github.com/atollhq/atoll/pkg/host/machine"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
-	"github.com/atollhq/atoll/pkg/node/internal/clusterdns"
-	"github.com/atollhq/atoll/pkg/node/internal/hardware"
-	"github.com/atollhq/atoll/pkg/node/internal/health"
-	"github.com/atollhq/atoll/pkg/node/internal/kubeargs"
-	"github.com/atollhq/atoll/pkg/node/internal/layout"
-	"github.com/atollhq/atoll/pkg/node/internal/machine"
-	"github.com/atollhq/atoll/pkg/node/internal/podguard"
-	"github.com/atollhq/atoll/pkg/node/internal/shimgroups"
-	"github.com/atollhq/atoll/pkg/run"
-	"github.com/atollhq/atoll/pkg/storage"
+	"github.com/atollhq/atoll/pkg/network/clusterdns"
+	"github.com/atollhq/atoll/pkg/node/kubeargs"
+	"github.com/atollhq/atoll/pkg/node/layout"
+	"github.com/atollhq/atoll/pkg/runtime/shimgroups"
+	"github.com/atollhq/atoll/pkg/status/health"
+	"github.com/atollhq/atoll/pkg/trade/needed"
+	"github.com/atollhq/atoll/pkg/trade/oom"
+	"github.com/atollhq/atoll/pkg/trade/podguard"
+	"github.com/atollhq/atoll/pkg/volume/localpath"
 )
 
 // addWorkload adds what every node needs to run pods. api is ready when the API answers, site when it also knows the rights of our parts.
@@ -45,7 +45,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 		return err
 	}
 	if !n.cfg.Disabled(config.LocalStorage) {
-		volumes := storage.New(storage.Config{Client: n.asAgent, NodeName: n.cfg.NodeName, Folder: n.cfg.StoragePath()}, n.log)
+		volumes := localpath.New(localpath.Config{Client: n.asAgent, NodeName: n.cfg.NodeName, Folder: n.cfg.StoragePath()}, n.log)
 		n.trouble(volumes.Problems)
 		g.Add(volumes, run.Needs(site), run.Restartable())
 	}
@@ -98,7 +98,7 @@ func (n *Node) kubelet(evictions *kubelet.Evictions, guard *podguard.Guard) run.
 		}
 		return kubelet.New(kubelet.Config{
 			ConfigFile: n.paths.KubeletConfig, Args: n.kubeletArgs(), UserArgs: n.cfg.KubeletArgs, FeatureGates: kubeargs.FeatureGates,
-			Evictions: evictions, LocateVolume: storage.Locator(n.cfg.StoragePath()),
+			Evictions: evictions, LocateVolume: localpath.Locator(n.cfg.StoragePath()),
 			AwaitStart: func(ctx context.Context, pod types.UID) {
 				guard.AwaitStart(ctx, pod)
 				n.ups.AwaitStart(ctx, pod)

@@ -8,8 +8,8 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/run"
 )
 
 // Print writes a report for a person: the conclusion, the node, then each cause once with its remedy, worst first.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/status"
 )
 

@@ -19,9 +19,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/run"
 )
 
 // Severity of a problem.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/status"
 )
 

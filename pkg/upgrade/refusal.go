@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // StagedPrefix begins the file name of a binary that a node asks for its version before an upgrade.

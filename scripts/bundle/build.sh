@@ -24,8 +24,8 @@ inputs() {
 	local sources='{{if .Module}}{{if .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{end}}{{end}}'
 	(
 		cd "$ROOT"
-		CGO_ENABLED=0 go list "${GO_FLAGS[@]}" -deps -f "$sources" ./pkg/internal/ingress/atoll-ingress | xargs -d '\n' cat | sha256sum
-		CGO_ENABLED=0 go list "${GO_FLAGS[@]}" -deps -f '{{.Module}}' ./pkg/internal/ingress/atoll-ingress | LC_ALL=C sort -u
+		CGO_ENABLED=0 go list "${GO_FLAGS[@]}" -deps -f "$sources" ./pkg/ingress/atoll-ingress | xargs -d '\n' cat | sha256sum
+		CGO_ENABLED=0 go list "${GO_FLAGS[@]}" -deps -f '{{.Module}}' ./pkg/ingress/atoll-ingress | LC_ALL=C sort -u
 	)
 	go version
 	"$CC" --version | head -n 1
@@ -73,7 +73,7 @@ build_policy() {
 # The ingress proxy is a binary of its own because it outlives atoll, and a second atoll process would cost far more memory.
 # The same goes for the replicator of volumes, which is the same file.
 build_ingress() {
-	(cd "$ROOT" && CGO_ENABLED=0 go build "${GO_FLAGS[@]}" -ldflags '-s -w' -o "$STAGE/bin/atoll-ingress" ./pkg/internal/ingress/atoll-ingress)
+	(cd "$ROOT" && CGO_ENABLED=0 go build "${GO_FLAGS[@]}" -ldflags '-s -w' -o "$STAGE/bin/atoll-ingress" ./pkg/ingress/atoll-ingress)
 	ln -s atoll-ingress "$STAGE/bin/atoll-replicator"
 }
 

@@ -13,7 +13,7 @@ description: |-
 contents:
   - {src: out/release/binary/atoll, dst: /usr/bin/atoll, file_info: {mode: 0755}}
   - {src: out/release/stage/atoll-killall.sh, dst: /usr/bin/atoll-killall.sh, file_info: {mode: 0755}}
-  - {src: pkg/internal/hostupdate/apt.sh, dst: /usr/lib/atoll/host-update-apt, packager: deb, file_info: {mode: 0755}}
+  - {src: pkg/upgrade/hostupdate/apt.sh, dst: /usr/lib/atoll/host-update-apt, packager: deb, file_info: {mode: 0755}}
   - {src: out/release/stage/atoll.service, dst: /usr/lib/systemd/system/atoll.service, file_info: {mode: 0644}}
   - {src: scripts/packaging/atoll-hub.service, dst: /usr/lib/systemd/system/atoll-hub.service, file_info: {mode: 0644}}
   - {src: scripts/packaging/sysusers.conf, dst: /usr/lib/sysusers.d/atoll.conf, file_info: {mode: 0644}}

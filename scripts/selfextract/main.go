@@ -18,9 +18,9 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
-	"github.com/atollhq/atoll/scripts/selfextract/internal/branch"
+	"github.com/atollhq/atoll/scripts/selfextract/branch"
 )
 
 // maxWindowBytes is what `zstd --long=27` needs.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/needtest"
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
-	"github.com/atollhq/atoll/scripts/selfextract/internal/branch"
+	"github.com/atollhq/atoll/scripts/selfextract/branch"
 )
 
 // full stands in for the full atoll: it says that it runs, with which arguments.

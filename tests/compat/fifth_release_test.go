@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/hub/backup"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/internal/releasedtest"
 	"github.com/atollhq/atoll/tests/compat/released"
 )

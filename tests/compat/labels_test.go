@@ -1,3 +1,4 @@
+// Package compat_test holds today's code to the data that each release stored.
 package compat_test
 
 import (

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/pkg/upgrade"
 )
 

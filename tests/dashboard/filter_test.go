@@ -12,8 +12,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/atollhq/atoll/fleet/dashboard"
-	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/fleet/hub/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/dashboard/dashboardtest"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
@@ -96,7 +96,7 @@ func TestLongNames(t *testing.T) {
 
 // wantEveryPage fails when the router gains a page that the test does not visit.
 func (p *page) wantEveryPage(visited []string) {
-	router, err := os.ReadFile("../../fleet/dashboard/assets/main.js")
+	router, err := os.ReadFile("../../fleet/hub/dashboard/assets/main.js")
 	p.must(err)
 	routes := regexp.MustCompile(`\[/(\^\S+\$)/,`).FindAllStringSubmatch(string(router), -1)
 	if len(routes) == 0 {

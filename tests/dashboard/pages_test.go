@@ -11,8 +11,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/atollhq/atoll/fleet/dashboard"
-	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/fleet/hub/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/dashboard/dashboardtest"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 

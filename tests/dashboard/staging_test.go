@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/dashboard"
-	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/fleet/hub/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/dashboard/dashboardtest"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 

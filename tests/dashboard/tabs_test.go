@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/fleet/hub/dashboard/dashboardtest"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 

@@ -25,9 +25,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/channel"
-	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/proof"
+	"github.com/atollhq/atoll/fleet/link/channel"
+	"github.com/atollhq/atoll/fleet/link/enrol"
+	"github.com/atollhq/atoll/fleet/link/proof"
 )
 
 // mentions reports whether a text holds all the parts.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 )

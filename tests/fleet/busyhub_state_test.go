@@ -14,8 +14,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/fleet/link/content"
 )
 
 // assignments is what a hub has stored for its sites to run.

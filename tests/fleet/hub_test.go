@@ -20,8 +20,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/sim"
-	"github.com/atollhq/atoll/fleet/sites"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
+	"github.com/atollhq/atoll/pkg/telemetry/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )

@@ -155,7 +155,7 @@ func TestPushPinsImages(t *testing.T) {
 	}
 
 	h.kubectl("-n", "atoll-fleet", "create", "secret", "generic", "image-keys", "--type", "fleet.atoll.dev/image-keys",
-		"--from-file", "../../fleet/hub/internal/signature/testdata/cosign.pub")
+		"--from-file", "../../fleet/hub/images/signature/testdata/cosign.pub")
 	w.pushImage("till:2", "till", imagetest.Noise(3, 1000))
 	w.commit("an unsigned image", till("2"))
 	refused("has no signature by one of the hub's keys", "try: cosign sign")

@@ -13,7 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/internal/releasedtest"
 	releases "github.com/atollhq/atoll/tests/compat/released"

@@ -17,7 +17,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/link/content"
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/pkg/network/porttest"
 )

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/tests/lab"
 )
 

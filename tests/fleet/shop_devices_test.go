@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
+	"github.com/atollhq/atoll/pkg/telemetry/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )

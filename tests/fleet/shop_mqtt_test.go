@@ -15,7 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/loop"
-	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
+	"github.com/atollhq/atoll/pkg/telemetry/telemetrytest"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"

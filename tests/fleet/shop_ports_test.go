@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/nodetest"
+	"github.com/atollhq/atoll/pkg/network/ports"
 )
 
 // shopListeners makes nodes open the ports that a plain shop does not use: those of a Gateway whose port the Ingresses
@@ -28,7 +28,7 @@ spec: {type: ClusterSetIP, ports: [{name: sql, port: 5432}]}
 func (s *shop) compareSockets() {
 	s.hubSays(`listeners +healthy`, "fleet", "site", "show", shopName)
 	s.inShopNamespace("wait", "gateway/second", "--for", "jsonpath={.status.addresses[0].value}", "--timeout", "1m")
-	table, seen := nodetest.Ports(config.Default().HTTPSPort), map[nodetest.Port]bool{}
+	table, seen := ports.Table(config.Default().HTTPSPort), map[ports.Port]bool{}
 	plain := strings.NewReplacer("*", "0.0.0.0", "%eth0", "") // discovery is bound to the LAN's interface
 	for _, n := range s.nodes {
 		pid, err := n.FindProcess("atoll-ingress")
@@ -36,13 +36,13 @@ func (s *shop) compareSockets() {
 		out, err := exec.CommandContext(s.t.Context(), "nsenter", "--net", "--target", strconv.Itoa(pid),
 			"ss", "--no-header", "--listening", "--tcp", "--udp", "--numeric", "--processes").Output()
 		noError(s.t, err)
-		random := map[nodetest.Port]bool{}
+		random := map[ports.Port]bool{}
 		for line := range strings.Lines(string(out)) {
 			fields := strings.Fields(line)
 			socket, _ := netip.ParseAddrPort(plain.Replace(fields[4])) // the zero value has no row
-			i := slices.IndexFunc(table, func(p nodetest.Port) bool { return p.Protocol == fields[0] && covers(p, socket, n.Address()) })
+			i := slices.IndexFunc(table, func(p ports.Port) bool { return p.Protocol == fields[0] && covers(p, socket, n.Address()) })
 			if i < 0 || random[table[i]] { // in this shop, a row for a random port explains one socket
-				s.t.Errorf("pkg/internal/ports lacks a socket of %s: %s", n.Name(), line)
+				s.t.Errorf("pkg/network/ports lacks a socket of %s: %s", n.Name(), line)
 				continue
 			}
 			seen[table[i]], random[table[i]] = true, table[i].First == 0
@@ -50,17 +50,17 @@ func (s *shop) compareSockets() {
 	}
 	for _, p := range table {
 		if !seen[p] && p.First != 51820 && p.First != 10270 { // this shop has neither WireGuard nor encrypted disks
-			s.t.Errorf("pkg/internal/ports lists %s (%s), on which no node listens", p, p.Purpose)
+			s.t.Errorf("pkg/network/ports lists %s (%s), on which no node listens", p, p.Purpose)
 		}
 	}
 }
 
-func covers(p nodetest.Port, socket netip.AddrPort, node netip.Addr) bool {
+func covers(p ports.Port, socket netip.AddrPort, node netip.Addr) bool {
 	const firstEphemeral = 32768
 	addr, port := socket.Addr(), int(socket.Port())
-	at := map[nodetest.PortAddress]bool{
-		nodetest.OnAll: addr.IsUnspecified(), nodetest.OnLoopback: addr.IsLoopback(),
-		nodetest.OnNodeIP: addr == node, nodetest.OnPodNetwork: config.Default().ClusterCIDR.Contains(addr),
+	at := map[ports.Address]bool{
+		ports.All: addr.IsUnspecified(), ports.Loopback: addr.IsLoopback(),
+		ports.NodeIP: addr == node, ports.PodNetwork: config.Default().ClusterCIDR.Contains(addr),
 	}
 	return at[p.Address] && ((p.First <= port && port <= p.Last) || (p.First == 0 && port >= firstEphemeral))
 }

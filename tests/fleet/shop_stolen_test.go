@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/channel"
-	"github.com/atollhq/atoll/fleet/enrol"
+	"github.com/atollhq/atoll/fleet/link/channel"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/tests/lab"
 )
 

@@ -16,7 +16,7 @@ import (
 	auditv1 "k8s.io/apiserver/pkg/apis/audit/v1"
 
 	"github.com/atollhq/atoll/internal/contract/telemetry"
-	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
+	"github.com/atollhq/atoll/pkg/telemetry/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/pkg/network/netnstest"
-	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
+	"github.com/atollhq/atoll/pkg/telemetry/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )

@@ -20,11 +20,11 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/fleet/link/channel"
 	"github.com/atollhq/atoll/internal/contract/telemetry"
 	"github.com/atollhq/atoll/pkg/network/porttest"
-	"github.com/atollhq/atoll/pkg/nodetest"
-	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
+	"github.com/atollhq/atoll/pkg/telemetry/ship"
+	"github.com/atollhq/atoll/pkg/telemetry/telemetrytest"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
@@ -52,8 +52,8 @@ func (u *uplink) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-func (u *uplink) hub() nodetest.TelemetryHub {
-	return nodetest.TelemetryHub{
+func (u *uplink) hub() ship.Hub {
+	return ship.Hub{
 		Transport: u, URL: channel.BaseURL + wire.PathTelemetry, Online: func() bool { return true }, BytesPerSecond: func() int64 { return 0 },
 	}
 }
@@ -150,7 +150,7 @@ func (h *hubProcess) cpuSeconds() float64 {
 
 // roundOfASite returns the batches that a site of three nodes sends every two minutes, metrics before logs.
 func roundOfASite(t *testing.T, linesPerNode int) (batches []telemetry.Batch) {
-	site := telemetrytest.NewSite(t, nodetest.TelemetryHub{Online: func() bool { return false }}, time.Now().Add(-2*time.Minute), "n1", "n2", "n3")
+	site := telemetrytest.NewSite(t, ship.Hub{Online: func() bool { return false }}, time.Now().Add(-2*time.Minute), "n1", "n2", "n3")
 	for node := range site.Nodes {
 		for range linesPerNode {
 			site.Log(node, fmt.Sprintf(`level=info msg="sale recorded" lane=%d receipt=%d cents=%d`, rand.N(9), rand.N(1<<30), rand.N(9999)))

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/dashboard"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )

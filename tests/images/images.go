@@ -22,7 +22,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/atomicfile"
 )
 
 // Names of the images. The host does not exist; nothing must ever try to pull them.

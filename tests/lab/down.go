@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/tests/lab/internal/wiring"
 )
 

@@ -6,7 +6,7 @@ import (
 )
 
 // CanFailOver returns nil when the site would move the StatefulSet pods of a node that died now: the node has promised
-// to fence itself (see pkg/kube/failover), and another node is not tainted from an earlier failure.
+// to fence itself (see pkg/failover), and another node is not tainted from an earlier failure.
 func (a *API) CanFailOver(ctx context.Context, n *Node) error {
 	var nodes struct {
 		Items []struct {

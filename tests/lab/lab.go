@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
-	"github.com/atollhq/atoll/pkg/remedy"
 	"github.com/atollhq/atoll/tests/lab/internal/wiring"
 )
 

@@ -15,7 +15,7 @@ import (
 	"filippo.io/age"
 	"golang.org/x/sys/unix"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // OwnerKey returns the file with the age key that opens every encrypted disk of the lab.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/tests/internal/pressure"
+	"github.com/atollhq/atoll/tests/pressure"
 )
 
 const (

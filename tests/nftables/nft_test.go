@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/internal/checktest"
-	"github.com/atollhq/atoll/pkg/hostcheck"
+	"github.com/atollhq/atoll/pkg/host/hostcheck"
 	"github.com/atollhq/atoll/pkg/runtime/bundle"
 )
 

@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/sites/siteapi"
+	"github.com/atollhq/atoll/fleet/hub/sites/siteapi"
 )
 
 const kindsIntro = `# Kinds

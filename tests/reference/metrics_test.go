@@ -9,12 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/pkg/nodetest"
+	"github.com/atollhq/atoll/pkg/volume/metrics"
 )
 
 const metricsIntro = `# Metrics
 
-<!-- Generated from fleet/hub, pkg/internal/volume/metrics and pkg/datastore by scripts/reference. Do not edit. -->
+<!-- Generated from fleet/hub, pkg/volume/metrics and pkg/datastore by scripts/reference. Do not edit. -->
 
 This page lists atoll's own metric families, in the Prometheus text format. The Kubernetes components in a node or a
 hub export their upstream metrics as well.
@@ -77,7 +77,7 @@ func metricsPage(t *testing.T) string {
 	}
 	slices.Sort(hub)
 	var volumes []string
-	for _, f := range nodetest.VolumeMetrics() {
+	for _, f := range metrics.Families() {
 		volumes = append(volumes, row(codes(f.Name), "gauge", codes(f.Labels...), f.Help))
 	}
 	return metricsIntro + "| Name | Type | Labels | Description |\n|---|---|---|---|\n" + strings.Join(hub, "") +

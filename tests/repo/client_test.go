@@ -3,6 +3,7 @@ package repo_test
 import (
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -10,7 +11,9 @@ import (
 // The client must build for laptops. A cross build takes minutes, so this test only lists the client's packages for
 // each OS. It finds server code, and packages that have Linux files but none for other systems.
 func TestClientIsPortable(t *testing.T) {
-	servers := []string{"fleet/hub", "fleet/agent", "fleet/channel", "pkg/cli", "pkg/node", "pkg/datastore", "pkg/runtime", "pkg/network", "pkg/pki"}
+	servers := []string{"fleet/hub", "fleet/agent", "fleet/link/channel", "pkg/cli", "pkg/node", "pkg/datastore", "pkg/runtime", "pkg/network", "pkg/security/pki"}
+	// The client checks input and explains decisions with the hub's and the node's own code.
+	borrowed := []string{"fleet/hub/access", "fleet/hub/controller", "fleet/hub/rollout", "fleet/hub/sites", "pkg/images/registries"}
 	for _, goos := range []string{"darwin", "windows"} {
 		cmd := exec.Command("go", "list", "-buildvcs=false", "-deps", "-f",
 			`{{.ImportPath}}|{{join .GoFiles " "}}|{{join .IgnoredGoFiles " "}}|{{join .Imports " "}}`, "./cmd/atoll-client")
@@ -31,7 +34,7 @@ func TestClientIsPortable(t *testing.T) {
 			files, ignored, imports := fields[1], fields[2], fields[3]
 			switch {
 			case !ours:
-			case dir == "pkg/runtime/registries": // validates the registries of SiteSettings, and runs nothing
+			case slices.Contains(borrowed, dir):
 			case withinAny(dir, servers):
 				t.Errorf("%s: the client imports %s", goos, dir)
 			case strings.Contains(ignored, "_linux.go") && !strings.Contains(files, "_other.go"):

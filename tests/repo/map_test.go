@@ -28,3 +28,23 @@ func TestFleetMap(t *testing.T) {
 		}
 	}
 }
+
+// A listing that fills more than a screen no longer tells a newcomer where to look.
+func TestDirectoriesAreShort(t *testing.T) {
+	const most = 32
+	children := map[string]map[string]bool{}
+	for _, name := range listTree(t).names {
+		for dir := path.Dir(name); dir != "." && !strings.Contains(name, "/testdata/"); dir = path.Dir(dir) {
+			parent := path.Dir(dir)
+			if children[parent] == nil {
+				children[parent] = map[string]bool{}
+			}
+			children[parent][dir] = true
+		}
+	}
+	for dir, below := range children {
+		if len(below) > most {
+			t.Errorf("%s has %d directories, more than %d: group them by subject", dir, len(below), most)
+		}
+	}
+}

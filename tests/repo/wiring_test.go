@@ -1,7 +1,6 @@
 package repo_test
 
 import (
-	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -33,7 +32,7 @@ func TestWiringPackagesImportNoLogic(t *testing.T) {
 		for _, imported := range f.imports {
 			library := strings.Contains(imported, ".") && !within(imported, module)
 			if withinAny(imported, logic) || (library && !withinAny(imported, slices.Concat(clients, allowed))) {
-				t.Errorf("%s imports %s: move the code that needs it to %s/internal", f.name, imported, f.dir())
+				t.Errorf("%s imports %s: move the code that needs it to a package below %s", f.name, imported, f.dir())
 			}
 		}
 	}
@@ -58,7 +57,7 @@ func TestSharedCodeIsShared(t *testing.T) {
 	for dir, users := range importers {
 		for _, side := range []string{"pkg", "fleet"} {
 			if !slices.ContainsFunc(users, func(user string) bool { return !within(user, side) }) {
-				t.Errorf("only %s imports %s: move the package to %s", side, dir, path.Join(side, "internal"))
+				t.Errorf("only %s imports %s: move the package there", side, dir)
 			}
 		}
 	}

@@ -186,13 +186,13 @@ func damages() map[string][]string {
 		"virtual-ip":    {"ip addr del $vip/32 dev eth0"},
 		"lan-route":     {"ip route del ${vip%.*}.0/24", "ip route flush table main"},
 		"service-route": {"ip route flush table default"},
-		"wireguard":     nil, // TestKernel of pkg/internal/wireguard, in the VM
+		"wireguard":     nil, // TestKernel of pkg/network/wireguard, in the VM
 		"uplinks":       nil, // the last step
 		"fallback-link": nil, // the last step
 	}
 }
 
-// listedEntries reads the manual, which a test of pkg/internal/hostnet keeps equal to the code's list.
+// listedEntries reads the manual, which a test of pkg/network/hostnet keeps equal to the code's list.
 func listedEntries(t *testing.T) (entries []string) {
 	page, err := os.ReadFile("../../docs/reference/host-network.md")
 	must(t, err)

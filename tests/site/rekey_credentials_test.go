@@ -16,9 +16,9 @@ import (
 	"filippo.io/age"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/atollhq/atoll/pkg/backup/snapshot"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/pki"
-	"github.com/atollhq/atoll/pkg/snapshot"
+	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/tests/lab"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/atollhq/atoll/pkg/nodetest"
+	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -174,13 +174,13 @@ func (o *operator) awaitFirstSight(t *testing.T, app, script, want string) {
 }
 
 // backups runs `atoll backup now` or `list`.
-func (o *operator) backups(t *testing.T, verb string) (backups []nodetest.Backup) {
+func (o *operator) backups(t *testing.T, verb string) (backups []command.Backup) {
 	t.Helper()
 	must(t, json.Unmarshal([]byte(on(t, o.at, "atoll", "backup", verb, "-o", "json")), &backups))
 	return backups
 }
 
-func partOf(t *testing.T, b nodetest.Backup, name string) nodetest.BackupPart {
+func partOf(t *testing.T, b command.Backup, name string) command.Part {
 	t.Helper()
 	for _, p := range b.Parts {
 		if p.Name == name {
@@ -188,7 +188,7 @@ func partOf(t *testing.T, b nodetest.Backup, name string) nodetest.BackupPart {
 		}
 	}
 	t.Fatalf("%+v lacks %s", b, name)
-	return nodetest.BackupPart{}
+	return command.Part{}
 }
 
 // packs returns the sizes of the packs in the bucket, by name.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
-	"github.com/atollhq/atoll/pkg/nodetest"
+	"github.com/atollhq/atoll/pkg/volume/admin"
 	"github.com/atollhq/atoll/tests/database"
 	"github.com/atollhq/atoll/tests/lab"
 )
@@ -231,7 +231,7 @@ func (d *databases) awaitVolumes(t *testing.T, n *lab.Node, what string, want fu
 		if err != nil {
 			return err
 		}
-		volumes, err := nodetest.VolumeClient{Socket: socket}.List(ctx)
+		volumes, err := admin.Client{Socket: socket}.List(ctx)
 		if err != nil {
 			return err
 		}

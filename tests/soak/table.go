@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/atomicfile"
 )
 
 const (

@@ -90,26 +90,26 @@ func steps() []unit {
 	units := []unit{
 		step("build/lint", 20, "run make lint"),
 		step("build/arm64", 20, "run make dist GOARCH=arm64"),
-		step("ingress/peers", 2, "long ./pkg/internal/ingress/controller -run InTraefik|OAuth2Proxy", "Ingresses"),
-		step("telemetry/prometheus", 5, "long ./internal/contract/telemetry ./fleet/agent/internal/metrics", "Prometheus"),
-		step("telemetry/relay", 4, "long ./fleet/hub/internal/relay", "Prometheus", "Mosquitto"),
+		step("ingress/peers", 2, "long ./pkg/ingress/controller -run InTraefik|OAuth2Proxy", "Ingresses"),
+		step("telemetry/prometheus", 5, "long ./internal/contract/telemetry ./fleet/agent/metrics", "Prometheus"),
+		step("telemetry/relay", 4, "long ./fleet/hub/telemetry/relay", "Prometheus", "Mosquitto"),
 		step("sops/render", 1, "long ./fleet/render -run TestSops", "Sops"),
-		step("registry/buckets", 3, "long ./fleet/internal/objects ./fleet/hub/internal/selfbackup ./internal/s3", "S3"),
+		step("registry/buckets", 3, "long ./fleet/internal/objects ./fleet/hub/backup/selfbackup ./internal/s3", "S3"),
 		step("network/nftables", 1, "long ./tests/nftables", "Nftables"),
 		step("registry/conformance", 4, "run scripts/conformance-registry"),
 		step("leases/lost", 20, "long ./pkg/node -run TestLostLeadership"),
 		step("external/databases", 3, "long ./pkg/datastore/external", "Databases", "Etcd"),
-		step("fleet/lease", 2, "long ./fleet/hub/internal/lease", "Databases"),
-		step("fleet/decisions", 3, "long ./fleet/rollout ./fleet/hub -run ^$ -bench ^Benchmark(Plan|Decision)$"),
-		step("fleet/week", 10, "long ./fleet/hub/internal/draft -run TestWeek"),
-		step("fleet/invariants", 8, "long ./fleet/hub/internal/draft -run TestInvariants"),
+		step("fleet/lease", 2, "long ./fleet/hub/ha/lease", "Databases"),
+		step("fleet/decisions", 3, "long ./fleet/hub/rollout ./fleet/hub -run ^$ -bench ^Benchmark(Plan|Decision)$"),
+		step("fleet/week", 10, "long ./fleet/hub/rollout/draft -run TestWeek"),
+		step("fleet/invariants", 8, "long ./fleet/hub/rollout/draft -run TestInvariants"),
 		step("fleet/large-layer", 5, "long ./fleet/internal/layerdelta -run TestLargeModelFile"),
 		step("fleet/agent", 10, "long ./fleet/agent"),
-		step("site/repository", 5, "long ./pkg/internal/sitebackup/repository", "S3"),
-		step("site/unlock", 2, "long ./pkg/internal/unlock", "TPM"),
-		step("replication/model", 20, "long ./pkg/internal/volume/model"),
-		step("replication/engine", 10, "long ./pkg/internal/volume/engine"),
-		step("storage/ext4", 3, "long ./pkg/internal/volume/store"),
+		step("site/repository", 5, "long ./pkg/backup/sitebackup/repository", "S3"),
+		step("site/unlock", 2, "long ./pkg/security/unlock", "TPM"),
+		step("replication/model", 20, "long ./pkg/volume/model"),
+		step("replication/engine", 10, "long ./pkg/volume/engine"),
+		step("storage/ext4", 3, "long ./pkg/volume/store"),
 		step("storage/conformance", 20, "run scripts/conformance-storage"),
 		step("datastore/fast", 5, "run scripts/datastore fast"),
 		step("datastore/throughput", 3, "run scripts/datastore slice throughput"),
@@ -123,7 +123,7 @@ func steps() []unit {
 	} {
 		units = append(units, seeded(step("datastore/"+s.name, 20, "run scripts/datastore slice "+s.name), s.seeds)...)
 	}
-	for _, group := range []string{"rest", "pkg/internal", "fleet/agent", "fleet/hub", "fleet", "pkg/datastore", "pkg"} {
+	for _, group := range []string{"rest", "pkg/volume", "fleet/agent", "fleet/hub", "fleet", "pkg/datastore", "pkg"} {
 		units = append(units, step("race/"+strings.ReplaceAll(group, "/", "-"), 15, "race "+group))
 	}
 	load := step("unit/load", 20, "load")

@@ -16,7 +16,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/tests/internal/pressure"
+	"github.com/atollhq/atoll/tests/pressure"
 )
 
 type event struct {

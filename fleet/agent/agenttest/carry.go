@@ -2,7 +2,7 @@ package agenttest
 
 import (
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/content"
+	"github.com/atollhq/atoll/fleet/link/content"
 )
 
 // CarrySecrets makes every patch leave out all secrets, including changed ones, which the site must notice.

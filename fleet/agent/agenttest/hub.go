@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/channel"
-	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/parcel"
+	"github.com/atollhq/atoll/fleet/link/channel"
+	"github.com/atollhq/atoll/fleet/link/content"
+	"github.com/atollhq/atoll/fleet/link/enrol"
+	"github.com/atollhq/atoll/fleet/link/parcel"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 

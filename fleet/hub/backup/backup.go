@@ -39,8 +39,8 @@ import (
 	"go.uber.org/zap"
 	_ "modernc.org/sqlite" // driver "sqlite"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Manifest is what a backup says about itself.

@@ -14,7 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/timeline"
 	"github.com/atollhq/atoll/internal/duration"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // The groupings. ByLabel is followed by the label's key.

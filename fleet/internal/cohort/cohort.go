@@ -9,8 +9,8 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/hub/rollout"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
-	"github.com/atollhq/atoll/fleet/rollout"
 )
 
 // Cohort is a cohort with its selector parsed.

@@ -5,7 +5,7 @@
 // for shops. So an export names who may connect, an import is written by its app and names the sites that it wants, and
 // there is no directory of exports: the exporting site decides about each connection.
 //
-// Package flow is the protocol of a connection, sitectl the site's end, and fleet/hub/internal/services the relay.
+// Package flow is the protocol of a connection, sitectl the site's end, and fleet/hub/services the relay.
 package mcs
 
 import (
@@ -22,7 +22,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/contract/serviceimport"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Annotations.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/s3"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Bucket is the Store that the replicas of a hub share. The storage must show a written object at once, in reads and

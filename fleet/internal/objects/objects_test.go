@@ -18,8 +18,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/s3/s3test"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const secret = s3test.Secret

@@ -14,9 +14,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/timeline"
+	"github.com/atollhq/atoll/internal/atomicfile"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/versioned"
-	"github.com/atollhq/atoll/pkg/atomicfile"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/render/internal/worker"
+	"github.com/atollhq/atoll/fleet/render/worker"
 )
 
 const (

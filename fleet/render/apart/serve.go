@@ -5,7 +5,7 @@ import (
 	"io"
 	"io/fs"
 
-	"github.com/atollhq/atoll/fleet/render/internal/worker"
+	"github.com/atollhq/atoll/fleet/render/worker"
 )
 
 // Serve is the child: it does work until in ends. It takes the limits for its whole process.

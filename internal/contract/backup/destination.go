@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/atomicfile"
 )
 
 // MaxObjectBytes limits every object of a repository.

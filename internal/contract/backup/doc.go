@@ -1,12 +1,12 @@
 // Package backup is the part of volume backups that sites share with the hub and the CLI: destinations, object names,
-// keys and tickets. DESIGN.md specifies the whole format, which pkg/internal/sitebackup/repository implements.
+// keys and tickets. DESIGN.md specifies the whole format, which pkg/backup/sitebackup/repository implements.
 package backup
 
 import (
 	"errors"
 	"fmt"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Errors that callers decide on.

@@ -13,7 +13,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // HubClient is the Destination at a hub. DESIGN.md lists the routes.

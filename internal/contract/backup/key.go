@@ -12,8 +12,8 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/versioned"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Key encrypts and authenticates one repository.

@@ -20,7 +20,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/atollhq/atoll/internal/contract/survivor"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Kind is what a session does. A Grant lists the kinds that it allows.

@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/internal/prose"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 const (

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/runtime/registries"
+	"github.com/atollhq/atoll/pkg/images/registries"
 )
 
 // Secrets holds the data of Secrets by name.

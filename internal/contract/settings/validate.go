@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/runtime/registries"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/images/registries"
 )
 
 // Problem is one reason to refuse a Spec. Its text never holds a credential.

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/atomicfile"
 )
 
 // Read returns the record in a file, or nil if there is no such file.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/versioned"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Format is that of a stored Contact, Recovery or Request.

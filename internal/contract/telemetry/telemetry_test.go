@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/internal/contract/telemetry"
-	"github.com/atollhq/atoll/pkg/nodetest/telemetrytest"
+	"github.com/atollhq/atoll/pkg/telemetry/telemetrytest"
 )
 
 func someSeries() []telemetry.Series {

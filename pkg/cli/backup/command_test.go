@@ -13,9 +13,9 @@ import (
 
 	"github.com/atollhq/atoll/internal/checktest"
 	contract "github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 	"github.com/atollhq/atoll/pkg/cli/backup"
-	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 var must = checktest.NoError

@@ -13,12 +13,12 @@ import (
 	"filippo.io/age"
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/argument"
 	contract "github.com/atollhq/atoll/internal/contract/backup"
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
+	"github.com/atollhq/atoll/pkg/backup/snapshot"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/snapshot"
 )
 
 func (e Env) fetch() *cli.Command {

@@ -9,8 +9,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/internal/cmdline"
-	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
-	"github.com/atollhq/atoll/pkg/internal/sitebackup/repository"
+	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
+	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 )
 
 func outputFlag() cli.Flag {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/atollhq/atoll/pkg/internal/sitebackup/command"
+	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
 func TestPartsHaveNamesForPeopleOnlyInTheTable(t *testing.T) {

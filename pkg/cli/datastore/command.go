@@ -20,11 +20,11 @@ import (
 	"github.com/urfave/cli/v2"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/lean"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/datastore/external"
-	"github.com/atollhq/atoll/pkg/lean"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Streams are where the command writes.

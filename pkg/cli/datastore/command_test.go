@@ -29,10 +29,10 @@ import (
 	"github.com/urfave/cli/v2"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/atollhq/atoll/pkg/argument"
+	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/cli/datastore"
 	"github.com/atollhq/atoll/pkg/network/porttest"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // asProgram makes this test's binary the program that is tested.

@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // serveMetrics answers /metrics, /livez and /readyz on an address until the returned function is called.

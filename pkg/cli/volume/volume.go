@@ -13,14 +13,14 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
-	"github.com/atollhq/atoll/pkg/argument"
-	"github.com/atollhq/atoll/pkg/internal/volume/admin"
-	"github.com/atollhq/atoll/pkg/internal/volume/migrate"
-	"github.com/atollhq/atoll/pkg/internal/volume/migrate/copytree"
-	"github.com/atollhq/atoll/pkg/internal/volume/report"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/status"
+	"github.com/atollhq/atoll/pkg/volume/admin"
+	"github.com/atollhq/atoll/pkg/volume/migrate"
+	"github.com/atollhq/atoll/pkg/volume/migrate/copytree"
+	"github.com/atollhq/atoll/pkg/volume/report"
 )
 
 const requestTimeout = 30 * time.Second

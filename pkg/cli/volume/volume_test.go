@@ -11,7 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/cli/volume"
-	"github.com/atollhq/atoll/pkg/internal/volume/admin"
+	"github.com/atollhq/atoll/pkg/volume/admin"
 )
 
 func shop() []api.Volume {

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/atollhq/atoll/pkg/datastore/internal/kinefront"
+	"github.com/atollhq/atoll/pkg/datastore/kinefront"
 )
 
 // kineServer is the KV service that clients reach. The interceptors find the member through API.

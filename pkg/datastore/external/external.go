@@ -25,8 +25,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/atollhq/atoll/pkg/datastore/internal/kinefront"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/datastore/kinefront"
 )
 
 // Config describes an external database.

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/atollhq/atoll/pkg/datastore/internal/kinefront"
+	"github.com/atollhq/atoll/pkg/datastore/kinefront"
 )
 
 // watchServer is etcd's watch service over kine's log. It takes the place of kine's own, whose progress messages can overtake events

@@ -20,8 +20,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore/state"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Bounds given to Raft. As etcd's, but bounded in bytes too: a stuck disk must not fill the memory.

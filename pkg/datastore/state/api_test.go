@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/etcd/api/v3/membershippb"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/datastore/state"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func TestHooks(t *testing.T) {

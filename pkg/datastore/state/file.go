@@ -16,8 +16,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 const (

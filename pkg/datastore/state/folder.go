@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // lockFolder keeps other processes out of dir. A lock file of our own, as closing SQLite's file would drop SQLite's locks.

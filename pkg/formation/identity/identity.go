@@ -26,8 +26,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Identity is the key pair of this box.

@@ -8,8 +8,8 @@ import (
 	"os"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/formation/identity"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func makeIdentity(t testing.TB, dir string) identity.Identity {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func generate(t testing.TB, expires time.Time) sitetoken.Token {

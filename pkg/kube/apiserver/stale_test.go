@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/kube/apiserver"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func TestMarkStale(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"k8s.io/kube-openapi/pkg/common"
 	"k8s.io/kube-openapi/pkg/common/restfuladapter"
 
-	"github.com/atollhq/atoll/pkg/lean"
+	"github.com/atollhq/atoll/internal/lean"
 )
 
 // keepOpenAPI outlasts the pauses within one run of kubectl or Helm. It is shorter than the minute after which an idle

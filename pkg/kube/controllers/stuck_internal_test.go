@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/kube/process"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // TestSettingsThatCannotBeUsed: a file that is not there is found out only when the scheduler is made.

@@ -25,8 +25,8 @@ import (
 	"k8s.io/kubernetes/pkg/scheduler/framework/preemption"
 	"k8s.io/utils/ptr"
 
-	"github.com/atollhq/atoll/pkg/internal/fitness/unfit"
-	"github.com/atollhq/atoll/pkg/internal/needed"
+	"github.com/atollhq/atoll/pkg/failover/fitness/unfit"
+	"github.com/atollhq/atoll/pkg/trade/needed"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/contract/need"
-	"github.com/atollhq/atoll/pkg/internal/needed"
+	"github.com/atollhq/atoll/pkg/trade/needed"
 )
 
 // rank orders the pods that a needed pod may preempt. The lowest goes first.

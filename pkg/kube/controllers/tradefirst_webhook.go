@@ -11,7 +11,7 @@ import (
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 	"k8s.io/kubernetes/pkg/scheduler/util"
 
-	"github.com/atollhq/atoll/pkg/internal/needed"
+	"github.com/atollhq/atoll/pkg/trade/needed"
 )
 
 // webhookUnreachable reports whether a request failed because a webhook gave no answer. A webhook's refusal is final.

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/atollhq/atoll/pkg/internal/needed"
+	"github.com/atollhq/atoll/pkg/trade/needed"
 )
 
 func backend(p *corev1.Pod) { p.Labels["app"] = "policy" }

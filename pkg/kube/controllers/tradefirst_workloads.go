@@ -4,7 +4,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/internal/contract/need"
-	"github.com/atollhq/atoll/pkg/internal/podowner"
+	"github.com/atollhq/atoll/pkg/trade/podowner"
 )
 
 // workload names the owner of a pod, or a bare pod.

@@ -22,7 +22,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/kube/controlplane"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // tokens knows one.

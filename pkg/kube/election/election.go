@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
-	"github.com/atollhq/atoll/pkg/run"
+	"github.com/atollhq/atoll/internal/run"
 )
 
 // Config describes one election.

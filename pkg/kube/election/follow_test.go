@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/kube/election"
-	"github.com/atollhq/atoll/pkg/run"
 )
 
 func TestWorkFollowsTheLeader(t *testing.T) {

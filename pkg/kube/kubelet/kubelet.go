@@ -24,8 +24,8 @@ import (
 	"k8s.io/kubernetes/pkg/kubelet/kubeletconfig/configfiles"
 	utilfs "k8s.io/kubernetes/pkg/util/filesystem"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/kube/process"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Config is what the kubelet needs from the node.

@@ -12,8 +12,8 @@ import (
 	cliflag "k8s.io/component-base/cli/flag"
 	"k8s.io/component-base/compatibility"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // ErrNoFlag is in the errors of Parse and Check for a flag that the component does not have.

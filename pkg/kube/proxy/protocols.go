@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/atomicfile"
 )
 
 // protocolsFile is where nft, through libc, looks up names of protocols. A machine with nothing but a kernel has none.

@@ -21,7 +21,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 const (

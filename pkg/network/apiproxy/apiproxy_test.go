@@ -20,7 +20,7 @@ import (
 
 	"github.com/atollhq/atoll/pkg/network/apiproxy"
 	"github.com/atollhq/atoll/pkg/network/porttest"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 // server is an API server that says its name, and whether it is ready.

@@ -12,8 +12,8 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/versioned"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 const reservationsFormat versioned.Format = 1

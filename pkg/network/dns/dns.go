@@ -41,8 +41,8 @@ import (
 	_ "github.com/coredns/coredns/plugin/template"
 
 	"github.com/atollhq/atoll/internal/contract/corefile"
-	"github.com/atollhq/atoll/pkg/internal/resolvconf"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/network/resolvconf"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 const sysctlRoot = "/proc/sys"

@@ -19,7 +19,7 @@ import (
 	"sigs.k8s.io/knftables"
 
 	"github.com/atollhq/atoll/internal/loop"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // TableName is the nftables table, of family inet, that this package owns.

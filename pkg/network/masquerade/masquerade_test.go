@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 	"sigs.k8s.io/knftables"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/network/masquerade"
 	"github.com/atollhq/atoll/pkg/network/netnstest"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func prefixes(s ...string) []netip.Prefix {

@@ -22,9 +22,9 @@ import (
 	"github.com/flannel-io/flannel/pkg/ipmatch"
 	subnetkube "github.com/flannel-io/flannel/pkg/subnet/kube"
 
+	"github.com/atollhq/atoll/internal/atomicfile"
 	"github.com/atollhq/atoll/internal/loop"
-	"github.com/atollhq/atoll/pkg/atomicfile"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Header is what a VXLAN tunnel takes of a packet, in bytes.

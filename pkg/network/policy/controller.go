@@ -22,9 +22,9 @@ import (
 	"sigs.k8s.io/knftables"
 
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/internal/podprobe"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/pkg/network/podprobe"
 )
 
 const (

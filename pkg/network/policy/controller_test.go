@@ -19,10 +19,10 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	"sigs.k8s.io/knftables"
 
+	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/network/policy"
 	"github.com/atollhq/atoll/pkg/network/policy/cniplugin"
-	"github.com/atollhq/atoll/pkg/remedy"
-	"github.com/atollhq/atoll/pkg/run"
 )
 
 // cluster is a Controller for n1 on the world, with a fake API and a fake table.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/internal/contract/settings"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Reasons for Services that name a further network. They differ from those of the main LAN, so that a Service which

@@ -21,8 +21,8 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
-	"github.com/atollhq/atoll/pkg/run"
 )
 
 // service makes one of type LoadBalancer. Its age in minutes decides who is older; ports are "80" or "53/UDP" or "80:30080".

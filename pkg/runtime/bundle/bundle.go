@@ -31,8 +31,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // ErrMissing means that atoll was built without the payload for this architecture.

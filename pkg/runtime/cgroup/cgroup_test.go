@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/runtime/cgroup"
 )
 

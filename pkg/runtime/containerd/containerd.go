@@ -24,8 +24,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	cri "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
-	"github.com/atollhq/atoll/pkg/internal/daemon"
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/pkg/host/daemon"
 )
 
 // Config is what the daemon needs from the node.

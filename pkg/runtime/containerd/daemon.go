@@ -10,7 +10,7 @@ import (
 	"github.com/containerd/containerd/v2/cmd/containerd/command"
 	ctr "github.com/containerd/containerd/v2/cmd/ctr/app"
 
-	"github.com/atollhq/atoll/pkg/lean"
+	"github.com/atollhq/atoll/internal/lean"
 
 	// The parts of containerd that a Kubernetes node uses. Left out, against containerd's own list: block, btrfs, zfs, devmapper,
 	// erofs and native snapshotters, tracing, the restart monitor.

@@ -25,7 +25,7 @@ import (
 
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/upgrade"
 )

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// grouping starts one shim for each group that pkg/node/internal/shimgroups has made.
+// grouping starts one shim for each group that pkg/runtime/shimgroups has made.
 //
 // Upstream's group annotation names the socket after the group. When that shim dies, its pods restart together and
 // replace each other's sockets. Here each shim has a new socket, and a lock decides which pod starts the shim.

@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/atollhq/atoll/scripts/selfextract/internal/branch"
+	"github.com/atollhq/atoll/scripts/selfextract/branch"
 )
 
 func main() {

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
-	"github.com/atollhq/atoll/tests/internal/checkout"
+	"github.com/atollhq/atoll/tests/checkout"
 )
 
 // compareConsecutive compares a hub's first pushes with as many around a later one. All pushes are real, and neither hub

@@ -20,7 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/tests/bench/gauge"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/bench/gauge"
-	"github.com/atollhq/atoll/tests/internal/checkout"
+	"github.com/atollhq/atoll/tests/checkout"
 )
 
 // fleetUnderTest is a hub with simulated sites. With teams, the first apps each have a team and a repository.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/channel"
+	"github.com/atollhq/atoll/fleet/link/channel"
 	"github.com/atollhq/atoll/tests/bench/gauge"
 )
 

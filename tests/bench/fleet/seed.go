@@ -21,9 +21,9 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/content"
-	"github.com/atollhq/atoll/fleet/enrol"
-	"github.com/atollhq/atoll/fleet/sites"
+	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/fleet/link/content"
+	"github.com/atollhq/atoll/fleet/link/enrol"
 )
 
 // seeder enrols sites as a further replica would, with the hub's CA and database, but without a TLS handshake and with

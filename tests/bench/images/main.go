@@ -17,8 +17,8 @@ import (
 
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/bench/gauge"
+	"github.com/atollhq/atoll/tests/checkout"
 	"github.com/atollhq/atoll/tests/images"
-	"github.com/atollhq/atoll/tests/internal/checkout"
 	"github.com/atollhq/atoll/tests/lab"
 )
 

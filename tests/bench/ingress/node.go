@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/atomicfile"
 	"github.com/atollhq/atoll/internal/certtest"
-	"github.com/atollhq/atoll/pkg/atomicfile"
 	"github.com/atollhq/atoll/tests/lab"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
-	"github.com/atollhq/atoll/tests/internal/checkout"
+	"github.com/atollhq/atoll/tests/checkout"
 )
 
 // comparePods measures servers with pods, prints the table and writes it into the page.

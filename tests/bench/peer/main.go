@@ -32,9 +32,9 @@ import (
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/node"
-	"github.com/atollhq/atoll/pkg/pki"
 	"github.com/atollhq/atoll/pkg/runtime/bundle"
 	"github.com/atollhq/atoll/pkg/runtime/containerd"
+	"github.com/atollhq/atoll/pkg/security/pki"
 )
 
 const (

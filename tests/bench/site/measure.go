@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
-	"github.com/atollhq/atoll/pkg/pki"
+	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/tests/bench/gauge"
 	"github.com/atollhq/atoll/tests/lab"
 )

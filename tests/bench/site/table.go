@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
-	"github.com/atollhq/atoll/tests/internal/checkout"
+	"github.com/atollhq/atoll/tests/checkout"
 )
 
 // The table stands between these lines of the page.

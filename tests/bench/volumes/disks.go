@@ -12,7 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"github.com/atollhq/atoll/pkg/nodetest"
+	"github.com/atollhq/atoll/pkg/volume/tuning"
 )
 
 // serveDiskCommand is the first argument of the process that simulates a disk.
@@ -52,7 +52,7 @@ func serveDisk(image, flushTime string) error {
 	if err != nil {
 		return err
 	}
-	nodetest.NewReplicatorScheduler() // for its spare processors
+	tuning.NewScheduler() // for its spare processors
 	go func() {
 		for range time.Tick(time.Second) {
 			slowMonitor()

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/tests/bench/gauge"
-	"github.com/atollhq/atoll/tests/internal/checkout"
+	"github.com/atollhq/atoll/tests/checkout"
 )
 
 const (

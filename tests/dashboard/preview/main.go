@@ -12,8 +12,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/atollhq/atoll/fleet/dashboard"
-	"github.com/atollhq/atoll/fleet/dashboard/dashboardtest"
+	"github.com/atollhq/atoll/fleet/hub/dashboard"
+	"github.com/atollhq/atoll/fleet/hub/dashboard/dashboardtest"
 	"github.com/atollhq/atoll/tests/dashboard/browser"
 )
 

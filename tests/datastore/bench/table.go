@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/atomicfile"
+	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/tests/checkout"
 	"github.com/atollhq/atoll/tests/datastore/cluster"
-	"github.com/atollhq/atoll/tests/internal/checkout"
 )
 
 // better says which way a figure should go.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/cli/datastore"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func main() {

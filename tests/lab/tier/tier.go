@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/tests/internal/pressure"
+	"github.com/atollhq/atoll/tests/pressure"
 )
 
 // Need is software that `make test` does not install. scripts/peers installs each under the constant's name.

@@ -23,7 +23,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // flavour is one of Debian's kernels.

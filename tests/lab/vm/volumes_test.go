@@ -73,7 +73,7 @@ func runReplicator(t *testing.T, tests int, script string) string {
 	files := map[string]string{"/bundle.tar": filepath.Join(dir, "bundle.tar"), "/supervisor.test": filepath.Join(dir, "supervisor.test")}
 	for _, command := range [][]string{
 		{"tar", "-C", paths.Root, "-cf", files["/bundle.tar"], "bin/atoll-ingress", "bin/hosttools", "bin/aux", "lib"},
-		{"go", "test", "-vet=off", "-c", "-o", files["/supervisor.test"], "./pkg/internal/volume/supervisor"},
+		{"go", "test", "-vet=off", "-c", "-o", files["/supervisor.test"], "./pkg/volume/supervisor"},
 	} {
 		cmd := exec.Command(command[0], command[1:]...)
 		cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")

@@ -17,12 +17,12 @@ import (
 	"github.com/atollhq/atoll/tests/lab/vm"
 )
 
-// TestWireGuardKernel runs the test of pkg/internal/wireguard that the host's kernel may be unable to run.
+// TestWireGuardKernel runs the test of pkg/network/wireguard that the host's kernel may be unable to run.
 func TestWireGuardKernel(t *testing.T) {
 	tier.Soak(t, 3*time.Minute, tier.VM)
 	h, root := prepareGeneric(t)
 	binary := filepath.Join(t.TempDir(), "test")
-	build := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-c", "-o", binary, "./pkg/internal/wireguard")
+	build := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-c", "-o", binary, "./pkg/network/wireguard")
 	build.Dir, build.Env, build.Stderr = root, append(os.Environ(), "CGO_ENABLED=0"), t.Output()
 	must(t, build.Run())
 	out, code := run(t, h, vm.Machine{

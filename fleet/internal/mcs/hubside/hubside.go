@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/stream"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // Side outlives failures of single connections, because sites come and go.

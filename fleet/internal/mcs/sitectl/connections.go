@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 var (

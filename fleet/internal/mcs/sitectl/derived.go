@@ -15,7 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/mcs"
 	"github.com/atollhq/atoll/internal/contract/serviceimport"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 const labelImport = serviceimport.Label

@@ -15,8 +15,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/mcs"
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/stream"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 func errReach() error {

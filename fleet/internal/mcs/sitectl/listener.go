@@ -12,8 +12,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
 	"github.com/atollhq/atoll/internal/contract/serviceimport"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/stream"
-	"github.com/atollhq/atoll/pkg/remedy"
 )
 
 // reportAfter keeps a target that fails now and then from rewriting the status of its import with every connection.

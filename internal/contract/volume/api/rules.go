@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/internal/prose"
-	"github.com/atollhq/atoll/pkg/remedy"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // ServerLabel, with the value "true", is on the nodes that can mount replicated volumes. It is the CSI topology key.

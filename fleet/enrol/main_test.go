@@ -1,9 +1,0 @@
-package enrol_test
-
-import (
-	"testing"
-
-	"github.com/atollhq/atoll/fleet/leaktest"
-)
-
-func TestMain(m *testing.M) { leaktest.Main(m) }

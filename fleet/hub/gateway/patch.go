@@ -1,0 +1,78 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/fleet/secrets"
+)
+
+// patch returns the difference between a site's reported apps and its desired state, or nil.
+func (g *Gateway) patch(ctx context.Context, state sites.State, capability int, in *workspace) (*wire.Patch, error) {
+	d, err := g.deliverable(ctx, state)
+	if err != nil {
+		return nil, err
+	}
+	seal := func() (wire.Envelope, error) { return g.seal(ctx, state, d, in) }
+	switch {
+	case capability >= wire.CapabilityCarry:
+		return g.carryingPatch(ctx, d, in)
+	case capability >= wire.CapabilityStaging:
+		return g.patcher.MakeKeepingSecrets(in.reported, d, seal)
+	}
+	return g.patcher.Make(in.reported, d, seal)
+}
+
+// carryingPatch has only the secrets that change. Unless some do, it needs no query and no encryption.
+func (g *Gateway) carryingPatch(ctx context.Context, d *wire.Desired, in *workspace) (*wire.Patch, error) {
+	partial := false
+	patch, err := g.patcher.MakeKeepingSecrets(in.reported, d, func() (env wire.Envelope, err error) {
+		if partial, err = g.sealChanged(ctx, d, in.reported); err != nil {
+			return env, err
+		}
+		if partial {
+			return wire.SealPartialWith(&in.signed, d, g.cfg.SigningKeys.Current())
+		}
+		return wire.SealDesiredWith(&in.signed, d, g.cfg.SigningKeys.Current())
+	})
+	if patch != nil {
+		patch.CarrySecrets = partial
+	}
+	return patch, err
+}
+
+// sealChanged adds the secrets that differ from those of the reported apps, which are parallel to d.Apps. partial
+// reports that there are others. After an error the site fetches its desired state, and sealSecrets logs the cause.
+func (g *Gateway) sealChanged(ctx context.Context, d *wire.Desired, reported []wire.AppStatus) (partial bool, err error) {
+	recipient := ""
+	for i := range d.Apps {
+		a, before := &d.Apps[i], reported[i].Wanted
+		if partial && a.Bundle == before {
+			continue
+		}
+		now, err := g.vault.secretsOf(a.Bundle)
+		if err != nil {
+			return false, err
+		}
+		if len(now.values) == 0 {
+			continue
+		}
+		if old, err := g.vault.secretsOf(before); err == nil && old.fingerprint == now.fingerprint {
+			partial = true
+			continue
+		}
+		if recipient == "" {
+			site, err := g.Enrolled(ctx, d.Site)
+			if err != nil {
+				return false, err
+			}
+			recipient = site.Seal
+		}
+		a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: now.values}, recipient)
+		if err != nil {
+			return false, err
+		}
+	}
+	return partial, nil
+}

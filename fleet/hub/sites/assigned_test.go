@@ -1,0 +1,40 @@
+package sites_test
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/internal/checktest"
+)
+
+func TestAssignedAppsAreTheDesiredApps(t *testing.T) {
+	both(t, func(t *testing.T, open func() *sites.Store) {
+		s, ctx := open(), t.Context()
+		create(t, s, site("a"), site("plain"), site("unassigned"))
+		unfit := app("old", "1", nil)
+		unfit.Unfit = "needs an upgrade"
+		checktest.Must(s.Assign(ctx, []sites.Assignment{
+			{Site: "a", Release: "r-1", Apps: []wire.App{
+				app("web", "1", map[string]any{"shop": "A"}), unfit, app("pos", "1", map[string]any{"lanes": int64(3)}),
+			}},
+			{Site: "plain", Release: "r-1", Apps: []wire.App{app("pos", "1", nil)}},
+		}))
+		wantDigests, wantValues, err := s.DesiredApps(ctx)
+		if err != nil || wantValues["a"]["web"]["shop"] != "A" {
+			t.Fatal(wantValues, err)
+		}
+		digests, valuesAt, err := s.AssignedApps(ctx)
+		if err != nil || !reflect.DeepEqual(digests, wantDigests) {
+			t.Fatal(digests, err)
+		}
+		for _, site := range []string{"a", "plain", "unassigned"} {
+			for _, app := range []string{"old", "pos", "web", "absent"} {
+				if got, want := valuesAt(site, app), wantValues[site][app]; !reflect.DeepEqual(got, want) {
+					t.Errorf("%s at %s has %v, want %v", app, site, got, want)
+				}
+			}
+		}
+	})
+}

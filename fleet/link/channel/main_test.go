@@ -1,0 +1,9 @@
+package channel_test
+
+import (
+	"testing"
+
+	"github.com/atollhq/atoll/fleet/internal/leaktest"
+)
+
+func TestMain(m *testing.M) { leaktest.Main(m) }

@@ -1,0 +1,120 @@
+package importer
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/atollhq/atoll/fleet/render/helm/chartpackage"
+	"github.com/atollhq/atoll/fleet/render/layerfs"
+	"github.com/atollhq/atoll/internal/prose"
+)
+
+// otherSources is the directory of the input in which other repositories appear.
+const otherSources = "_sources"
+
+var beforeHost = regexp.MustCompile(`^([a-z+]+://)?([^@/]+@)?`)
+
+// sameURL holds for the HTTPS and the SSH address of one repository.
+func sameURL(a, b string) bool {
+	plain := func(url string) string {
+		url = strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(url), "/"), ".git")
+		return strings.NewReplacer(":22/", "/", ":", "/").Replace(beforeHost.ReplaceAllString(url, ""))
+	}
+	return plain(a) == plain(b)
+}
+
+// locate returns the directory of the input that has a revision of a repository, or "" after a task. inside is a path
+// that the caller will read there.
+func (w *walk) locate(u *unit, url, revision, inside string) string {
+	if w.isOwn(url, revision, inside) {
+		return "."
+	}
+	shown := withoutLogin(url)
+	for given, files := range w.Sources {
+		if sameURL(given, url) {
+			return w.mount(given, shown, files)
+		}
+	}
+	if strings.HasPrefix(url, "oci://") || !strings.Contains(url, ":") {
+		u.todo(GiveSource, "%s is not a Git repository", shown)
+		return ""
+	}
+	files, commit, err := w.Git(url, cmp.Or(revision, "HEAD"))
+	if err != nil {
+		u.todo(GiveSource, "%s", withoutLogin(err.Error()))
+		return ""
+	}
+	u.note("the files of %s are copied as of commit %s, and later commits there do not arrive", shown, prose.ShortCommit(commit))
+	return w.mount(url+"@"+commit, shown, files)
+}
+
+// isOwn reports whether the input is that revision of a repository. Without Git's own record of that, the input is
+// taken for the first repository of which it has a directory.
+func (w *walk) isOwn(url, revision, inside string) bool {
+	if len(w.Remotes) == 0 && w.ownURL == "" && path.Join(".", inside) != "." && w.exists(path.Join(".", inside)) {
+		w.ownURL, w.ownRevision = url, revision
+	}
+	own := slices.ContainsFunc(append([]string{w.ownURL}, w.Remotes...), func(remote string) bool { return remote != "" && sameURL(remote, url) })
+	branches := []string{"", "HEAD", w.ownRevision, w.Branch}
+	if w.Branch == "" || w.Branch == "main" || w.Branch == "master" {
+		branches = append(branches, "main", "master")
+	}
+	return own && slices.Contains(branches, strings.TrimPrefix(revision, "refs/heads/"))
+}
+
+func (w *walk) mount(key, url string, files fs.FS) string {
+	if w.mounted[key] == "" {
+		name := validName(strings.TrimSuffix(path.Base(strings.TrimSuffix(url, "/")), ".git"))
+		dir := path.Join(otherSources, name)
+		for n := 2; w.exists(dir); n++ {
+			dir = path.Join(otherSources, fmt.Sprint(name, "-", n))
+		}
+		w.mounted[key] = dir
+		w.input.mount(dir, files)
+	}
+	return w.mounted[key]
+}
+
+// within returns a path of the source at root, or "" after a task. No path leads out of its source.
+func (w *walk) within(u *unit, root, inside string) string {
+	if root == "" {
+		return ""
+	}
+	dir := path.Join(root, path.Clean("/"+inside))
+	if !w.exists(dir) {
+		u.todo(Correct, "there is no %s", dir)
+		return ""
+	}
+	return dir
+}
+
+// unpack adds a packaged chart to the input, and returns its directory, or "" after a task.
+func (w *walk) unpack(u *unit, packed []byte) string {
+	files, err := chartpackage.Open(packed)
+	if err != nil {
+		u.todo(Correct, "the packaged chart cannot be read: %v", err)
+		return ""
+	}
+	unpacked := layerfs.New(nil)
+	for _, f := range files {
+		unpacked.Add(f.Name, f.Data)
+	}
+	return w.mount(string(packed), u.name, unpacked)
+}
+
+// pinArchive does the task of a chart that is a file, if that file can be downloaded.
+func (w *walk) pinArchive(u *unit) {
+	if u.app == nil || u.app.Archive.URL == "" {
+		return
+	}
+	if data, err := w.Download(u.app.Archive.URL); err == nil {
+		u.app.Archive.Checksum = fmt.Sprintf("sha256:%x", sha256.Sum256(data))
+		u.tasks = slices.DeleteFunc(u.tasks, func(t task) bool { return t.Try == string(Checksum) })
+	}
+}
