@@ -2,20 +2,23 @@ package releasedtest
 
 import "testing"
 
-const fifthCommit = "cb6f6711"
+// Shop goes when its last caller uses Open.
+func Shop(t testing.TB) Fixture { return Open(t, "882947c5/shop.tar.zst") }
 
-// FifthShop unpacks the data of a site of the fifth release and of its hub, in the middle of a search.
-func FifthShop(t testing.TB) Fixture {
-	t.Helper()
-	f := Fixture{t, t.TempDir()}
-	f.untar(fileOf(t, fifthCommit, "shop.tar.zst"))
-	return f
-}
+// ThirdShop goes when its last caller uses Open.
+func ThirdShop(t testing.TB) Fixture { return Open(t, "806ea0a9/shop.tar.zst") }
 
-// FifthHub unpacks the data of a hub of the fifth release, which has rollouts in many states.
-func FifthHub(t testing.TB) Fixture {
-	t.Helper()
-	f := Fixture{t, t.TempDir()}
-	f.untar(fileOf(t, fifthCommit, "rollouts.tar.zst"))
-	return f
-}
+// FourthShop goes when its last caller uses Open.
+func FourthShop(t testing.TB) Fixture { return Open(t, "4ed177bf/shop.tar.zst") }
+
+// FourthHub goes when its last caller uses Open.
+func FourthHub(t testing.TB) Fixture { return Open(t, "4ed177bf/rollouts.tar.zst") }
+
+// FifthShop goes when its last caller uses Open.
+func FifthShop(t testing.TB) Fixture { return Open(t, "cb6f6711/shop.tar.zst") }
+
+// FifthHub goes when its last caller uses Open.
+func FifthHub(t testing.TB) Fixture { return Open(t, "cb6f6711/rollouts.tar.zst") }
+
+// File goes when its last caller uses Read.
+func File(t testing.TB, name string) string { return find(t, "882947c5/"+name) }

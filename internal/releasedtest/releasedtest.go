@@ -1,7 +1,7 @@
-// Package releasedtest gives tests the data that a hub and a shop of the second or a later release stored.
+// Package releasedtest gives tests the data that a release stored.
 //
-// tests/compat/README.md lists the files. The tests that open them live beside the code of each format, which is
-// mostly internal.
+// tests/compat/README.md says how the fixtures are recorded. The tests that open them live beside the code of each
+// format.
 package releasedtest
 
 import (
@@ -24,49 +24,41 @@ type Fixture struct {
 	dir string
 }
 
-// Shop unpacks the data of the second release, commit 882947c5.
-func Shop(t testing.TB) Fixture {
+// Read returns a fixture that is one file. Its name is the path below tests/compat/testdata, as in
+// "806ea0a9/devices.json".
+func Read(t testing.TB, name string) []byte {
 	t.Helper()
-	f := Fixture{t, t.TempDir()}
-	f.untar(File(t, "shop.tar.zst"))
+	data, err := os.ReadFile(find(t, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+// Open returns a copy of a fixture, which the test may change: the content of an archive or a directory, or a
+// directory with the one file.
+func Open(t testing.TB, name string) Fixture {
+	t.Helper()
+	f, path := Fixture{t, t.TempDir()}, find(t, name)
+	info, err := os.Stat(path)
+	f.Must(err)
+	switch {
+	case info.IsDir():
+		f.Must(os.CopyFS(f.dir, os.DirFS(path)))
+	case strings.HasSuffix(name, ".tar.zst"):
+		f.untar(path)
+	default:
+		f.Must(os.WriteFile(filepath.Join(f.dir, info.Name()), Read(t, name), 0o600))
+	}
 	return f
 }
 
-// ThirdShop unpacks the data of the third release, commit 806ea0a9.
-func ThirdShop(t testing.TB) Fixture {
-	t.Helper()
-	f := Fixture{t, t.TempDir()}
-	f.untar(fileOf(t, "806ea0a9", "shop.tar.zst"))
-	return f
-}
-
-// FourthShop unpacks the data of a site of the fourth release, commit 4ed177bf.
-func FourthShop(t testing.TB) Fixture {
-	t.Helper()
-	f := Fixture{t, t.TempDir()}
-	f.untar(fileOf(t, "4ed177bf", "shop.tar.zst"))
-	return f
-}
-
-// FourthHub unpacks the data of a hub of the fourth release, which has rollouts in many states.
-func FourthHub(t testing.TB) Fixture {
-	t.Helper()
-	f := Fixture{t, t.TempDir()}
-	f.untar(fileOf(t, "4ed177bf", "rollouts.tar.zst"))
-	return f
-}
-
-// File returns the path of a recorded file of the second release. Tests must not change it.
-func File(t testing.TB, name string) string {
-	t.Helper()
-	return fileOf(t, "882947c5", name)
-}
-
-func fileOf(t testing.TB, release, name string) string {
+// find searches upwards, because a test runs in its package's directory.
+func find(t testing.TB, name string) string {
 	t.Helper()
 	dir, err := os.Getwd()
 	for ; err == nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		path := filepath.Join(dir, "tests", "compat", "testdata", release, name)
+		path := filepath.Join(dir, "tests", "compat", "testdata", name)
 		if _, err := os.Stat(path); err == nil {
 			return path
 		}
@@ -74,6 +66,9 @@ func fileOf(t testing.TB, release, name string) string {
 	t.Fatalf("the fixture %s is not in any directory above this test: %v", name, err)
 	return ""
 }
+
+// Dir returns the directory of the copy.
+func (f Fixture) Dir() string { return f.dir }
 
 func (f Fixture) untar(archive string, members ...string) {
 	f.t.Helper()

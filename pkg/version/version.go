@@ -14,7 +14,7 @@ import (
 var (
 	// Version is the release, or the next release with -dev. scripts/version reads this line and adds the commit, as in
 	// v0.4.0-dev.2068.gd5df4545. Nodes compare versions only for equality: releases before 0.4 print v0.0.0-COMMIT.
-	Version = "v0.6.0-dev"
+	Version = "v0.7.0-dev"
 	// Commit is the full hash, with -dirty appended when files had been changed.
 	Commit = "unknown"
 	// Built is the date of the commit, in RFC 3339.
