@@ -5,6 +5,7 @@
 package releasedtest
 
 import (
+	"encoding/json"
 	"net/url"
 	"os"
 	"os/exec"
@@ -35,6 +36,32 @@ func Read(t testing.TB, name string) []byte {
 	return data
 }
 
+// Object returns a fixture that is JSON, such as the Kubernetes object in which a release stored a record.
+func Object[T any](t testing.TB, name string) (object T) {
+	t.Helper()
+	if err := json.Unmarshal(Read(t, name), &object); err != nil {
+		t.Fatalf("decode the fixture %s: %v", name, err)
+	}
+	return object
+}
+
+// Keys returns the keys of a datastore, as recorder.SaveKeys has kept them.
+func Keys(t testing.TB, name string) map[string][]byte {
+	t.Helper()
+	values := map[string][]byte{}
+	for key, raw := range Object[map[string]json.RawMessage](t, name) {
+		value := []byte(raw)
+		if raw[0] == '"' {
+			value = nil
+			if err := json.Unmarshal(raw, &value); err != nil {
+				t.Fatalf("decode the key %s of the fixture %s: %v", key, name, err)
+			}
+		}
+		values[key] = value
+	}
+	return values
+}
+
 // Open returns a copy of a fixture, which the test may change: the content of an archive or a directory, or a
 // directory with the one file.
 func Open(t testing.TB, name string) Fixture {
@@ -45,7 +72,7 @@ func Open(t testing.TB, name string) Fixture {
 	switch {
 	case info.IsDir():
 		f.Must(os.CopyFS(f.dir, os.DirFS(path)))
-	case strings.HasSuffix(name, ".tar.zst"):
+	case strings.Contains(name, ".tar."):
 		f.untar(path)
 	default:
 		f.Must(os.WriteFile(filepath.Join(f.dir, info.Name()), Read(t, name), 0o600))

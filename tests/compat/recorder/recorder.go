@@ -4,9 +4,11 @@
 package recorder
 
 import (
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 )
@@ -50,4 +52,27 @@ func SaveFile(t testing.TB, name, path string) {
 		Save(t, filepath.Join(name, below), data)
 		return err
 	}))
+}
+
+// SaveArchive is SaveFile for a directory with large files or hard links. The name ends with .tar.zst.
+func SaveArchive(t testing.TB, name, dir string) {
+	t.Helper()
+	data, err := exec.Command("tar", "--zstd", "-c", "-C", dir, ".").Output()
+	Must(t, err)
+	Save(t, name, data)
+}
+
+// SaveJSON is Save for the Kubernetes object in which the release has stored a record.
+func SaveJSON(t testing.TB, name string, object any) {
+	t.Helper()
+	Save(t, name, append(Value(json.MarshalIndent(object, "", "\t"))(t), '\n'))
+}
+
+// Value returns a function that returns v, or ends the recorder on an error: Value(encode(x))(t).
+func Value[T any](v T, err error) func(testing.TB) T {
+	return func(t testing.TB) T {
+		t.Helper()
+		Must(t, err)
+		return v
+	}
 }
