@@ -2,15 +2,15 @@ package hub_test
 
 import (
 	"bytes"
-	"flag"
 	"os"
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/hub/route/apidoc"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/goldentest"
 )
 
-var updateReference = flag.Bool("update", false, "rewrite the HTTP reference and the OpenAPI description")
+var updateReference = goldentest.Update
 
 // The rows come from a running hub, so the reference has exactly the routes that a hub mounts.
 func TestReferenceIsCurrent(t *testing.T) {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -15,9 +14,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/goldentest"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/reference/cli.md and docs/reference/cli")
+var update = goldentest.Update
 
 const (
 	referenceDir  = "../../docs/reference"

@@ -2,18 +2,18 @@ package config_test
 
 import (
 	"errors"
-	"flag"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/goldentest"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
 )
 
-var update = flag.Bool("update", false, "rewrite golden files")
+var update = goldentest.Update
 
 // golden compares got with a checked-in file, or rewrites that with -update.
 func golden(t *testing.T, path, got string) {

@@ -1,7 +1,6 @@
 package reference_test
 
 import (
-	"flag"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -9,11 +8,12 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/goldentest"
 )
 
 const root = "../.."
 
-var update = flag.Bool("update", false, "rewrite the generated pages")
+var update = goldentest.Update
 
 func TestReferenceIsCurrent(t *testing.T) {
 	for name, generate := range map[string]func(*testing.T) string{

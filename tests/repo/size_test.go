@@ -13,7 +13,7 @@ import (
 // downloadBudgetBytes is what a shop behind a slow line can be asked to fetch.
 const downloadBudgetBytes = 64 << 20
 
-// TestDownload looks at what `make dist` made, and at what scripts/test packs for this test. That for this machine is unpacked as the
+// TestDownload looks at what `make dist` made, and at what the soak packs for this test. That for this machine is unpacked as the
 // installer does it, and run.
 func TestDownload(t *testing.T) {
 	var paths []string
@@ -25,7 +25,7 @@ func TestDownload(t *testing.T) {
 		paths = append(paths, found...)
 	}
 	if len(paths) == 0 {
-		t.Skip("nothing to measure: run `make dist` or `make test` first")
+		t.Skip("nothing to measure: run `make dist` or `scripts/soak build/download` first")
 	}
 	for _, path := range paths {
 		info, err := os.Stat(path)

@@ -2,7 +2,6 @@ package compose_test
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -19,9 +18,10 @@ import (
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/goldentest"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata/shop.golden")
+var update = goldentest.Update
 
 func shell(name string) (string, bool) {
 	value, ok := map[string]string{"SHELL_TOKEN": "from-the-shell", "TAG": "9"}[name]

@@ -3,7 +3,6 @@ package policy_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -14,10 +13,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/knftables"
 
+	"github.com/atollhq/atoll/internal/goldentest"
 	"github.com/atollhq/atoll/pkg/network/policy"
 )
 
-var update = flag.Bool("update", false, "rewrite files in testdata")
+var update = goldentest.Update
 
 // TestTableText shows the whole table of a small cluster. Read the file as a diff when it changes.
 func TestTableText(t *testing.T) {

@@ -1,7 +1,6 @@
 package ports_test
 
 import (
-	"flag"
 	"fmt"
 	"net/netip"
 	"os"
@@ -10,11 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atollhq/atoll/internal/goldentest"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/network/ports"
 )
 
-var update = flag.Bool("update", false, "rewrite the generated parts of the docs")
+var update = goldentest.Update
 
 func TestReferenceIsCurrent(t *testing.T) {
 	defaults := config.Default()

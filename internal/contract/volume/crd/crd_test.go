@@ -2,7 +2,6 @@ package crd
 
 import (
 	"bytes"
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,9 +12,10 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/goldentest"
 )
 
-var update = flag.Bool("update", false, "rewrite *.yaml from the module in go.mod")
+var update = goldentest.Update
 
 func TestCRDsMatchUpstream(t *testing.T) {
 	const module = "github.com/kubernetes-csi/external-snapshotter/client/v8"

@@ -2,7 +2,6 @@ package repository
 
 import (
 	"bytes"
-	"flag"
 	"os"
 	"reflect"
 	"slices"
@@ -14,9 +13,10 @@ import (
 
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/goldentest"
 )
 
-var update = flag.Bool("update", false, "write testdata/format1 again")
+var update = goldentest.Update
 
 // The repository in testdata pins the format and every key derivation.
 func TestFormat1StillOpens(t *testing.T) {
