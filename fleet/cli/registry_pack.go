@@ -62,7 +62,7 @@ func packDirectory(ctx context.Context, s Streams, h *hubclient.Client, path str
 	if len(directory.Skipped) > 0 {
 		fmt.Fprintf(s.Err, "leaving out %s\n", prose.Some(directory.Skipped, 5))
 	}
-	fmt.Fprintf(s.Err, "packing %s, %sB\n", prose.Count(directory.Files, "file"), prose.Bytes(directory.SizeBytes))
+	fmt.Fprintf(s.Err, "packing %s, %s\n", prose.Count(directory.Files, "file"), prose.Bytes(directory.SizeBytes))
 	digest, err := directory.Push(ctx, h.Repository(image.Repository), image.Reference)
 	if err != nil {
 		return h.ExplainRegistry(err)

@@ -4,6 +4,8 @@ package prose
 import (
 	"fmt"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 )
 
 // Count returns a number with its noun, such as "1 site" or "3 sites". The noun's plural must end in a plain "s".
@@ -51,13 +53,5 @@ func Truncate(s string, maxBytes int) string {
 	return s
 }
 
-// Bytes writes a size in binary units, as "512Mi" or "1.5Gi".
-func Bytes(n int64) string {
-	size, unit := float64(n), ""
-	for _, next := range []string{"Ki", "Mi", "Gi", "Ti"} {
-		if size >= 1024 {
-			size, unit = size/1024, next
-		}
-	}
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", size), ".0") + unit
-}
+// Bytes writes a size as "512 MiB" or "1.5 GiB". A negative size, such as overdrawn room, counts as none.
+func Bytes[N int | int64 | uint64](n N) string { return humanize.IBytes(uint64(max(n, 0))) }

@@ -34,6 +34,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/versioned"
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
@@ -258,7 +259,7 @@ func room(dir string, need uint64) error {
 		return fmt.Errorf("look for room for the new binary: %w", err)
 	}
 	if free := disk.Bavail * uint64(disk.Bsize); free < need { //nolint:gosec // as above
-		return remedy.Wrap(fmt.Errorf("there is no room for another version: %d MiB are free in %s and %d are needed", free>>20, dir, need>>20), "free space on the disk of %s", dir)
+		return remedy.Wrap(fmt.Errorf("there is no room for another version: %s are free in %s and %s are needed", prose.Bytes(free), dir, prose.Bytes(need)), "free space on the disk of %s", dir)
 	}
 	return nil
 }

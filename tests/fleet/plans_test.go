@@ -58,7 +58,7 @@ func TestPlansForPullRequests(t *testing.T) {
 	// A pod that fits only the one large node of the European shops.
 	expectMatch(t, ci.check(0, map[string]string{"search/app.yaml": "", "search/m.yaml": plannedWorkload("Deployment", "search", "search:1", "6Gi")}),
 		"\\| `search` \\| new \\| 30 \\|", "Unchanged: 2 apps", `WAVE +SITES`, `\n\+ +memory: 6Gi\n`,
-		`app search would not fit after the loss of a node on 20 sites \(eu-.* requests 6Gi of memory, and no node has more than 3.5Gi`)
+		`app search would not fit after the loss of a node on 20 sites \(eu-.* requests 6Gi of memory, and no node has more than 3584Mi`)
 	expectMatch(t, ci.check(3, map[string]string{"logs/app.yaml": "\"a | b ``` <img src=x> @everyone\": 1\n"}),
 		"(?s)the commit is refused.*\n````text\nlogs/app.yaml:1: .*<img src=x> @everyone: there is no such key.*\n````\n$")
 

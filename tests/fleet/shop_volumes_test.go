@@ -152,7 +152,7 @@ func (s volumeShop) fillAndLose() {
 	s.expect(s.inPod("blocks", "$b dd if=/dev/zero of=/data/a bs=4k; $b sync /data/a; $b dd if=/dev/zero of=/data/b bs=4k; $b df /data"), ` 0 +100%`)
 	s.expect(s.fromLAN("blocks", "/sales?add=tea"), "no space left on device")
 	s.expect(s.fleet("alerts"), `CRITICAL DiskFilling: .*shop/blocks is 100% full: no space.*`)
-	s.expect(s.fleet("site", "show", shopName), `(?s)Verdict: at risk: [^\n]*shop/blocks is full.*shop/blocks +full +32Mi +100%.*`)
+	s.expect(s.fleet("site", "show", shopName), `(?s)Verdict: at risk: [^\n]*shop/blocks is full.*shop/blocks +full +32 MiB +100%.*`)
 	s.expect(s.shell("atoll status"), `(?s)DEGRADED.*volume shop/blocks is full.*`)
 
 	s.expect(s.shell("$k delete pvc blocks --wait=false && $k delete pod -l app=blocks"), `pod .* deleted`)
@@ -170,7 +170,7 @@ func (s volumeShop) exhaustInodes() {
 	s.expect(s.fleet("alerts"), `CRITICAL DiskFilling: .*shop/inodes is 100% full: no inodes.*`)
 	s.commitApp("inodes", "144Mi", 0)
 	s.work.push()
-	s.expect(s.shell("atoll volume list"), `shop/inodes +healthy +144Mi .*\(50%\) +- `)
+	s.expect(s.shell("atoll volume list"), `shop/inodes +healthy +144 MiB .*\(50%\) +- `)
 }
 
 func (s volumeShop) growTooFar() {
@@ -179,7 +179,7 @@ func (s volumeShop) growTooFar() {
 	s.expect(s.fleet("site", "show", shopName), `rolled back: .*shop/typo cannot grow to 1Ti: server n\d has room.*`)
 	s.commitApp("typo", "100Mi", 1)
 	s.work.push()
-	s.expect(s.fleet("site", "show", shopName), `(?ms)^typo +healthy.*shop/typo +healthy +100Mi`)
+	s.expect(s.fleet("site", "show", shopName), `(?ms)^typo +healthy.*shop/typo +healthy +100 MiB`)
 	// Without CAP_SYS_RESOURCE the file system grows only at the next mount.
 	s.expect(s.shell("$k get pvc typo; atoll status"), `Bound .* 100Mi|shop/typo cannot grow to 100Mi: .*atoll lacks.*`)
 }

@@ -174,7 +174,7 @@ func wrongClock(t *testing.T, n *lab.Node) {
 	for _, row := range []struct {
 		off  time.Duration
 		says string
-	}{{2 * time.Minute, "the clock is ahead by 2m0s by node n"}, {-2 * time.Minute, "the clock is off by 2m0s and cannot be set"}} {
+	}{{2 * time.Minute, "the clock is ahead by 2m by node n"}, {-2 * time.Minute, "the clock is off by 2m and cannot be set"}} {
 		must(t, n.Restart(within(t, 60*time.Second, "starting again")))
 		err := n.ShiftClock(within(t, 10*time.Second, "the jump"), row.off)
 		if errors.Is(err, clock.ErrMachine) {

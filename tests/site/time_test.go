@@ -128,9 +128,9 @@ func TestWrongClocks(t *testing.T) {
 		}},
 		{"all three agree, and the router's NTP server knows better", func(t *testing.T) {
 			startChrony(t, s.site)
-			s.boot(t, -3*day-time.Hour, all...)
+			s.boot(t, -3*day-90*time.Minute, all...)
 			for _, n := range all {
-				wantStatus(t, 90*time.Second, n, "the clock is off by 3 days and cannot be set")
+				wantStatus(t, 90*time.Second, n, "the clock is off by 3d1h and cannot be set")
 			}
 			putRight(t, all...)
 		}},

@@ -150,7 +150,7 @@ func TestUnusableKeys(t *testing.T) {
 		"misspelt option":   {`a@x valid-befor="20200101" ` + public, "option is unknown"},
 		"date":              {`a@x valid-before="hunter2" ` + public, "date is not valid"},
 		"many":              {strings.Repeat(public, signers.MaxKeys+1), "more than 1000 keys"},
-		"large":             {public + strings.Repeat("\n", signers.MaxBytes), "more than 1Mi"},
+		"large":             {public + strings.Repeat("\n", signers.MaxBytes), "more than 1.0 MiB"},
 	} {
 		if _, err := parse(c.keys); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2") || remedy.Of(err) == "" {
 			t.Errorf("%s: %v; want %q with a remedy", name, err, c.want)

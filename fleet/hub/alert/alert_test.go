@@ -83,7 +83,7 @@ func TestEachProblem(t *testing.T) {
 		{"filling volume", func(_ *world, st *api.SiteStatus) { st.Storage = &api.SiteStorage{Volumes: volume("healthy", 90)} },
 			0, alertapi.DiskFilling, "warning store-0: volume shop/ledger is 90% full"},
 		{"hub's disk", func(w *world, _ *api.SiteStatus) { w.hub.DiskBytes, w.hub.FreeBytes = 40<<30, 1<<30 },
-			time.Minute, alertapi.DiskFilling, "warning the hub's disk has only 1Gi of 40Gi free"},
+			time.Minute, alertapi.DiskFilling, "warning the hub's disk has only 1.0 GiB of 40 GiB free"},
 		{"hub's large disk", func(w *world, _ *api.SiteStatus) { w.hub.DiskBytes, w.hub.FreeBytes = 4<<40, 100<<30 }, 0, "", ""},
 		{"degraded volume", func(_ *world, st *api.SiteStatus) {
 			st.Storage = &api.SiteStorage{Volumes: volume("degraded", 5), Problem: "volume shop/ledger is degraded: n2 does not answer"}

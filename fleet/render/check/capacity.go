@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 
+	"k8s.io/apimachinery/pkg/api/resource"
+
 	"github.com/atollhq/atoll/internal/contract/need"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -13,12 +15,12 @@ import (
 type dimension struct {
 	name   string
 	of     func(NodeSize) int64
-	format func(int64) string
+	format func(int64) string // as a manifest has it
 }
 
 func dimensions() []dimension {
 	return []dimension{
-		{"memory", func(n NodeSize) int64 { return n.MemoryBytes }, prose.Bytes},
+		{"memory", func(n NodeSize) int64 { return n.MemoryBytes }, func(n int64) string { return resource.NewQuantity(n>>20<<20, resource.BinarySI).String() }},
 		{"CPU", func(n NodeSize) int64 { return n.MilliCPU }, func(milli int64) string { return strconv.FormatInt(milli, 10) + "m" }},
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render/manifest"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
-	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
@@ -148,7 +147,7 @@ func replicatedClaimProblems(o *Object, at []string) (problems []storageProblem)
 	}
 	if request := spec.Resources.Requests.Storage(); request.CmpInt64(volumeapi.MaxSizeBytes) > 0 {
 		add(fmt.Sprintf("a replicated volume cannot have %s", request),
-			"request at most "+prose.Bytes(volumeapi.MaxSizeBytes), "resources", "requests", "storage")
+			fmt.Sprintf("request at most %dTi", volumeapi.MaxSizeBytes>>40), "resources", "requests", "storage")
 	}
 	return problems
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // The names of the checks.
@@ -47,7 +49,7 @@ func (d DiskFacts) Full() bool {
 func (d DiskFacts) assess() Check {
 	const replace = "restart the machine; if the fault returns, replace the node (kernel.log has the disk's errors)"
 	free := "delete what is not needed; `du -xh --max-depth=2 " + d.Dir + "` shows what takes the space"
-	space := fmt.Sprintf("%d of %d MiB free", d.FreeBytes>>20, d.TotalBytes>>20)
+	space := fmt.Sprintf("%s of %s free", prose.Bytes(d.FreeBytes), prose.Bytes(d.TotalBytes))
 	switch {
 	case d.Failed:
 		return finding(Broken, "the disk of %s refuses writes, most likely because it has failed", d.Dir).try(replace)

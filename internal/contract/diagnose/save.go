@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -36,7 +37,7 @@ func (a Archive) Deliver(file string, out, errOut io.Writer) error {
 		return remedy.Wrap(fmt.Errorf("save the archive: %w", err),
 			"name a file on another disk with --to, such as /run/diagnose.tar.gz, or use `--to -` for standard output")
 	}
-	_, err := fmt.Fprintf(errOut, "\nWrote %s (%d KiB).\n", file, (data.Len()+1023)>>10)
+	_, err := fmt.Fprintf(errOut, "\nWrote %s (%s).\n", file, prose.Bytes(data.Len()))
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 )
@@ -41,7 +42,7 @@ func (e Env) print(c *cli.Context, backups []command.Backup) error {
 			fmt.Fprintln(e.Err, b.Problem)
 		}
 		for _, p := range b.Parts {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", b.Name, partName(p), p.Taken.Format(time.RFC3339), size(p.DataBytes), size(p.AddedBytes))
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", b.Name, partName(p), p.Taken.Format(time.RFC3339), prose.Bytes(p.DataBytes), prose.Bytes(p.AddedBytes))
 		}
 	}
 	return table.Flush()
@@ -56,14 +57,4 @@ func partName(p command.Part) string {
 		return "app objects"
 	}
 	return p.Name
-}
-
-func size(bytes int64) string {
-	value, unit := float64(bytes)/1024, "KiB"
-	for _, larger := range []string{"MiB", "GiB"} {
-		if value >= 1024 {
-			value, unit = value/1024, larger
-		}
-	}
-	return fmt.Sprintf("%.1f %s", value, unit)
 }

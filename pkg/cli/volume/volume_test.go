@@ -35,7 +35,7 @@ func (s *server) Do(_ context.Context, action admin.Action, id string) error {
 
 func TestCommands(t *testing.T) {
 	for _, row := range []struct{ line, says, does string }{
-		{line: "list", says: "shop/db       degraded     2Gi   1.5Mi  n1          n1 current, n2 syncing 25%, n3 unreachable\n"},
+		{line: "list", says: "shop/db       degraded     2.0 GiB  1.5 MiB  n1          n1 current, n2 syncing 25%, n3 unreachable\n"},
 		{line: "list", says: "\nshop/db: n3 does not answer\nTry: switch n3 on\n"},
 		{line: "list -o json", says: `"syncedBytes": 1`},
 		{line: "list -o yaml", says: "no output format"},

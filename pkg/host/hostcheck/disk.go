@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"strconv"
 	"strings"
 	"syscall"
 
 	"github.com/moby/sys/mountinfo"
+
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 func checkDataFolder(ctx context.Context, m *machine) finding {
@@ -48,11 +49,11 @@ func checkSpace(_ context.Context, m *machine) finding {
 	case err != nil:
 		return warn("check the disk", "cannot tell how full it is: %v", err)
 	case space.Free*100 < space.Total*evictsBelow:
-		return warn(try, "%s free of %s: below %d %% pods are evicted", size(space.Free), size(space.Total), evictsBelow)
+		return warn(try, "%s free of %s: below %d %% pods are evicted", prose.Bytes(space.Free), prose.Bytes(space.Total), evictsBelow)
 	case space.Free < minFree:
-		return warn(try, "%s free of %s, which is little for images", size(space.Free), size(space.Total))
+		return warn(try, "%s free of %s, which is little for images", prose.Bytes(space.Free), prose.Bytes(space.Total))
 	}
-	return ok("%s free of %s", size(space.Free), size(space.Total))
+	return ok("%s free of %s", prose.Bytes(space.Free), prose.Bytes(space.Total))
 }
 
 func checkInodes(_ context.Context, m *machine) finding {
@@ -121,13 +122,4 @@ func checkPropagation(_ context.Context, m *machine) finding {
 		return warn("mount --make-rshared "+point+", at every boot", "mounts below %s are private: storage drivers that mount volumes from a pod do not work", m.KubeletDir)
 	}
 	return ok("%s is shared", at.Mountpoint)
-}
-
-// size writes a number of bytes for people.
-func size(n uint64) string {
-	const gib, mib = 1 << 30, 1 << 20
-	if n >= 10*gib {
-		return strconv.FormatUint(n/gib, 10) + " GiB"
-	}
-	return strconv.FormatUint(n/mib, 10) + " MiB"
 }

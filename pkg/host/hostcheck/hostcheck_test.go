@@ -216,7 +216,7 @@ func TestChecks(t *testing.T) {
 		{"folder of somebody else", tries(hostcheck.TryCreate, "", syscall.EACCES), "data-folder", hostcheck.Fail, "cannot write into /var/lib: permission denied", "--data-dir", false},
 		{"full disk", tries(hostcheck.TryCreate, "", syscall.ENOSPC), "data-folder", hostcheck.Fail, "full", "du -xh", true},
 		{"no programs from that disk", system(func(s *fake) { s.space.NoExec = true }), "data-folder", hostcheck.Fail, "noexec", "exec", false},
-		{"nearly full disk", system(func(s *fake) { s.space.Free = 4 << 30 }), "disk-space", hostcheck.Warn, "4096 MiB free of 100 GiB: below 5 %", "", false},
+		{"nearly full disk", system(func(s *fake) { s.space.Free = 4 << 30 }), "disk-space", hostcheck.Warn, "4.0 GiB free of 100 GiB: below 5 %", "", false},
 		{"small disk", system(func(s *fake) { s.space.Total, s.space.Free = 8<<30, 1<<30 }), "disk-space", hostcheck.Warn, "little for images", "", false},
 		{"few inodes", system(func(s *fake) { s.space.FreeNodes = 10 }), "inodes", hostcheck.Warn, "10 free of 1000", "", false},
 		{"no fixed inodes", system(func(s *fake) { s.space.Inodes = 0 }), "inodes", hostcheck.OK, "not limited", "", false},

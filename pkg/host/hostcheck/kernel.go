@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // oldestKernel is what kube-proxy's nftables mode insists on.
@@ -50,9 +52,9 @@ func checkMemory(_ context.Context, m *machine) finding {
 		return warn("mount /proc", "cannot read /proc/meminfo")
 	}
 	if kib < minMemory {
-		return warn("give it 1 GiB; an agent runs with less than a server", "%d MiB, and a server alone needs about 400", kib>>10)
+		return warn("give it 1 GiB; an agent runs with less than a server", "%s, and a server alone needs about 400 MiB", prose.Bytes(kib<<10))
 	}
-	return ok("%d MiB", kib>>10)
+	return ok("%s", prose.Bytes(kib<<10))
 }
 
 func checkSwap(_ context.Context, m *machine) finding {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"k8s.io/apimachinery/pkg/util/duration"
 )
 
 // Sample is what one source says.
@@ -134,7 +136,7 @@ func (s Settings) Judge(local Local, samples []Sample) Verdict {
 	case off > s.StepOver:
 		v.Action, v.Why = Step, fmt.Sprintf("off by %s by %s", span(v.Offset), list(v.Agree))
 	default:
-		v.Action, v.Why = Slew, fmt.Sprintf("off by %s by %s", span(v.Offset), list(v.Agree))
+		v.Action, v.Why = Slew, fmt.Sprintf("off by %s by %s", v.Offset.Abs().Round(time.Millisecond), list(v.Agree))
 	}
 	return v
 }
@@ -211,16 +213,5 @@ func list(names []string) string {
 	return fmt.Sprintf("%s and %d more", names[0], len(names)-1)
 }
 
-// span says a duration as people would.
-func span(d time.Duration) string {
-	d = d.Abs()
-	switch {
-	case d >= 2*365*24*time.Hour:
-		return fmt.Sprintf("%d years", d/(365*24*time.Hour))
-	case d >= 2*24*time.Hour:
-		return fmt.Sprintf("%d days", d/(24*time.Hour))
-	case d >= time.Minute:
-		return d.Round(time.Second).String()
-	}
-	return d.Round(time.Millisecond).String()
-}
+// span writes the size of an offset.
+func span(d time.Duration) string { return duration.HumanDuration(d.Abs().Round(time.Second)) }

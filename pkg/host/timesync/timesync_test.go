@@ -143,7 +143,7 @@ func TestASiteWithoutATimeServer(t *testing.T) {
 			watchers = append(watchers, start(t, m, boxes[(i+1)%3], boxes[(i+2)%3]))
 		}
 		time.Sleep(time.Minute)
-		if p := watchers[0].Problems(); boxes[0].setCount() != 0 || len(p) != 1 || !strings.Contains(p[0].Error(), "ahead by 1h59m57s") {
+		if p := watchers[0].Problems(); boxes[0].setCount() != 0 || len(p) != 1 || !strings.Contains(p[0].Error(), "ahead by 119m") {
 			t.Errorf("a was set %d times before a time server had the time to answer, and its status says %v", boxes[0].setCount(), p)
 		}
 		time.Sleep(20 * time.Minute)
@@ -226,7 +226,7 @@ func TestAClockThatCannotBeSet(t *testing.T) {
 		m := &machine{name: "a", off: 40 * year, err: errors.New("operation not permitted")}
 		w := start(t, m, &machine{name: "b"})
 		time.Sleep(time.Minute)
-		if p := w.Problems(); len(p) != 1 || !strings.Contains(p[0].Error(), "40 years") {
+		if p := w.Problems(); len(p) != 1 || !strings.Contains(p[0].Error(), "40y") {
 			t.Errorf("problems %v", p)
 		}
 	})

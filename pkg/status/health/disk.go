@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/status"
 )
 
@@ -36,7 +37,7 @@ const minFreeBytes = 64 << 20
 // lowSpace says what happens next on a disk that is filling up. The percentages are the kubelet's thresholds.
 func lowSpace(dir string, free, total uint64) status.Problem {
 	p := status.Problem{
-		Severity: status.Degraded, Text: fmt.Sprintf("the disk of %s has only %d MiB left of %d: ", dir, free>>20, total>>20),
+		Severity: status.Degraded, Text: fmt.Sprintf("the disk of %s has only %s left of %s: ", dir, prose.Bytes(free), prose.Bytes(total)),
 		Remedy: "delete what is not needed; `du -xh --max-depth=2 " + dir + "` shows what takes the space",
 	}
 	switch {

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/trade/oom"
 )
@@ -68,7 +69,7 @@ func (m *MemoryKills) spared(uid string) bool {
 
 func (m *MemoryKills) report(recorder record.EventRecorder, k oom.Kill) {
 	object, victim := m.identify(k)
-	text := fmt.Sprintf("the node ran out of memory and killed %s, which used %d MiB", victim, k.UsedBytes>>20)
+	text := fmt.Sprintf("the node ran out of memory and killed %s, which used %s", victim, prose.Bytes(k.UsedBytes))
 	m.Log.Warn("the node ran out of memory and killed a container", "victim", victim, "usedMiB", k.UsedBytes>>20)
 	recorder.Event(object, corev1.EventTypeWarning, "NodeOutOfMemory", text+"; "+killRemedy)
 	m.mu.Lock()

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/status"
 )
@@ -287,12 +289,7 @@ func replace(f Facts, machines []Row) Statement {
 	return Statement{Tone: Good, Text: "No"}
 }
 
+// span spells out the unit, because the page is for the staff of a shop.
 func span(d time.Duration) string {
-	switch {
-	case d >= 48*time.Hour:
-		return fmt.Sprintf("%d days", d/(24*time.Hour))
-	case d >= 2*time.Hour:
-		return fmt.Sprintf("%d hours", d/time.Hour)
-	}
-	return fmt.Sprintf("%d minutes", d/time.Minute)
+	return strings.TrimSpace(humanize.RelTime(time.Time{}, time.Time{}.Add(d), "", ""))
 }

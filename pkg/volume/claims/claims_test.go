@@ -132,7 +132,7 @@ func TestProvisioning(t *testing.T) {
 		{"another class", func(c *claim) { c.Spec.StorageClassName = new("local-path") }, "", 0, 0},
 		{"is not bound while it is filled", func(c *claim) { c.Annotations["backup"] = "1Mi" }, "", 1, 0},
 		{"is not empty because its backup is out of reach", func(c *claim) { c.Annotations["backup"] = "offline" }, "the hub is offline", 0, 0},
-		{"smaller than its backup", func(c *claim) { c.Annotations["backup"] = "2Gi" }, "its source has 2Gi", 0, 0},
+		{"smaller than its backup", func(c *claim) { c.Annotations["backup"] = "2Gi" }, "its source has 2.0 GiB", 0, 0},
 		{"many writers", func(c *claim) { c.Spec.AccessModes[0] = corev1.ReadWriteMany }, "cannot be ReadWriteMany; try: ask for ReadWriteOnce", 0, 0},
 		{"raw block", func(c *claim) { c.Spec.VolumeMode = new(corev1.PersistentVolumeBlock) }, "volumeMode Block", 0, 0},
 		{"beyond int64", func(c *claim) { c.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("1e30") }, "at most 1Ti", 0, 0},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -77,12 +78,8 @@ func (f *folders) roomFor(bytes int64) error {
 	if bytes <= free {
 		return nil
 	}
-	return remedy.Wrap(fmt.Errorf("the volume wants %s, but %s has %s free", sizeText(bytes), f.base, sizeText(free)),
+	return remedy.Wrap(fmt.Errorf("the volume wants %s, but %s has %s free", prose.Bytes(bytes), f.base, prose.Bytes(free)),
 		"ask for less, free some space on the node, or put default-local-storage-path on a larger disk")
-}
-
-func sizeText(bytes int64) string {
-	return strconv.FormatFloat(float64(bytes)/(1<<30), 'f', 1, 64) + " GiB"
 }
 
 // create makes the folder name (with its parent), for everybody to write, and returns its path. It is on disk when create returns.

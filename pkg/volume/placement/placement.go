@@ -141,7 +141,7 @@ func CheckGrowth(r record.Record, servers Servers, sizeBytes int64) error {
 
 func noSpace(s Server, needBytes int64) error {
 	return remedy.Wrap(api.Errorf(api.ErrNoSpace, "server %s has room for %s more of replicated volumes, and %s are needed",
-		s.Name, prose.Bytes(max(0, s.RoomBytes)), prose.Bytes(needBytes)), "request less, delete volumes or snapshots, or free disk space on %s", s.Name)
+		s.Name, prose.Bytes(s.RoomBytes), prose.Bytes(needBytes)), "request less, delete volumes or snapshots, or free disk space on %s", s.Name)
 }
 
 // Adjust is the owner's next step towards three copies on members, its own among them. current are the nodes whose

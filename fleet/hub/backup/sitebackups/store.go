@@ -21,6 +21,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/internal/objects"
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -164,8 +165,8 @@ func (s *Store) admit(a *account, name string, sizeBytes int64) error {
 		quota += backup.MaxObjectBytes
 	}
 	if a.bytes+sizeBytes > quota || a.objects >= backup.MaxObjects {
-		return remedy.Wrap(fmt.Errorf("%w: the site stores %d MiB in %d objects, and its quota is %d MiB",
-			errFull, a.bytes>>20, a.objects, s.cfg.QuotaBytes>>20),
+		return remedy.Wrap(fmt.Errorf("%w: the site stores %s in %d objects, and its quota is %s",
+			errFull, prose.Bytes(a.bytes), a.objects, prose.Bytes(s.cfg.QuotaBytes)),
 			"raise the hub's --backup-quota, keep fewer backups (spec.backups.keep), or delete old repositories with `atoll fleet site backups delete`")
 	}
 	if err := os.MkdirAll(s.spool, 0o700); err != nil {
@@ -174,7 +175,7 @@ func (s *Store) admit(a *account, name string, sizeBytes int64) error {
 	s.tidy.Do(s.removeLeftovers)
 	free, err := s.cfg.FreeBytes(s.spool)
 	if err == nil && free-sizeBytes < reserveBytes {
-		return remedy.Wrap(fmt.Errorf("%w: the hub's disk has only %d MiB left", errFull, free>>20),
+		return remedy.Wrap(fmt.Errorf("%w: the hub's disk has only %s left", errFull, prose.Bytes(free)),
 			"free space on the hub, or move the backups to a larger disk with --backup-dir")
 	}
 	return err

@@ -1,12 +1,12 @@
 package ui
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/dashboard"
-	"github.com/atollhq/atoll/internal/prose"
 )
 
 func storageView(s *api.SiteStorage) *dashboard.Storage {
@@ -15,9 +15,9 @@ func storageView(s *api.SiteStorage) *dashboard.Storage {
 	}
 	out := &dashboard.Storage{Omitted: s.Omitted, Problem: strings.Join(s.Problems(), "; "), BackupSeconds: s.BackupSeconds}
 	for _, v := range s.Volumes {
-		view := dashboard.Volume{Claim: v.Claim, State: v.State, Size: prose.Bytes(v.SizeBytes), LastBackup: timeView(v.LastBackup)}
+		view := dashboard.Volume{Claim: v.Claim, State: v.State, Size: volumeSize(v.SizeBytes), LastBackup: timeView(v.LastBackup)}
 		if v.UsedBytes > 0 {
-			view.Used = prose.Bytes(v.UsedBytes)
+			view.Used = volumeSize(v.UsedBytes)
 		}
 		for _, c := range v.Copies {
 			view.Copies = append(view.Copies, dashboard.VolumeCopy(c))
@@ -25,6 +25,17 @@ func storageView(s *api.SiteStorage) *dashboard.Storage {
 		out.Volumes = append(out.Volumes, view)
 	}
 	return out
+}
+
+// volumeSize writes "512Mi" or "1.5Gi", the form that the JSON of a site has.
+func volumeSize(n int64) string {
+	size, unit := float64(n), ""
+	for _, next := range []string{"Ki", "Mi", "Gi", "Ti"} {
+		if size >= 1024 {
+			size, unit = size/1024, next
+		}
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", size), ".0") + unit
 }
 
 func volumeDown(s *api.SiteStorage) bool {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/atollhq/atoll/fleet/internal/objects"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -77,7 +78,7 @@ func (f spoolFile) fits(size, more int64) error {
 		return err
 	}
 	if more > free-reserve {
-		return errNoSpace(fmt.Errorf("%d MiB are free, and %d MiB are reserved for the hub's databases", free>>20, reserve>>20))
+		return errNoSpace(fmt.Errorf("%s are free, and %s are reserved for the hub's databases", prose.Bytes(free), prose.Bytes(reserve)))
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -73,7 +72,7 @@ func CheckID(id string) error {
 // RoundSize returns the size of the volume that a request gets. Errors: ErrSize.
 func RoundSize(requestBytes int64) (int64, error) {
 	if requestBytes < 0 || requestBytes > MaxSizeBytes {
-		return 0, remedy.Wrap(Errorf(ErrSize, "a replicated volume cannot have %d bytes", requestBytes), "request at most %s", prose.Bytes(MaxSizeBytes))
+		return 0, remedy.Wrap(Errorf(ErrSize, "a replicated volume cannot have %d bytes", requestBytes), "request at most %dTi", MaxSizeBytes>>40)
 	}
 	const mib = 1 << 20
 	return max(MinSizeBytes, (requestBytes+mib-1)/mib*mib), nil
