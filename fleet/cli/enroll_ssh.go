@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/cli/sshexec"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
 	"github.com/atollhq/atoll/pkg/config"
@@ -167,8 +168,8 @@ func defaultPassword(c *cli.Context, s Streams) (config.Secret, error) {
 	if err != nil {
 		return config.Secret{}, fmt.Errorf("read the password: %w", err)
 	}
-	password := strings.TrimRight(strings.TrimPrefix(string(data), "\ufeff"), "\r\n")
-	if password == "" || strings.ContainsAny(password, "\x00\r\n") {
+	password := strings.TrimRight(string(plaintext.Decode(data)), "\n")
+	if password == "" || strings.ContainsAny(password, "\x00\n") {
 		return config.Secret{}, argument.Wrong(remedy.Wrap(errors.New("the password is empty, or is not one line of text"), "give the password alone, in UTF-8"))
 	}
 	return config.NewSecret(password), nil

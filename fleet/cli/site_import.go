@@ -96,7 +96,7 @@ func importSites(c *cli.Context, s Streams) error {
 func csvFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "CSV file, as a spreadsheet saves it; - reads standard input"},
-		&cli.StringFlag{Name: "encoding", Usage: "code page of a file that is not Unicode, such as windows-1250", DefaultText: "windows-1252"},
+		&cli.StringFlag{Name: "encoding", Usage: "encoding of a file that is not Unicode, such as windows-1252 or shift_jis"},
 	}
 }
 

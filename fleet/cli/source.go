@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/git/signers"
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -130,7 +130,7 @@ func readSigningKeys(paths []string) ([]byte, *signers.List, error) {
 		}
 		if _, repeated := files[path]; !repeated {
 			files[path] = data
-			joined = append(append(joined, bytes.TrimPrefix(data, []byte("\ufeff"))...), '\n')
+			joined = append(append(joined, plaintext.Decode(data)...), '\n')
 		}
 	}
 	list, err := signers.Parse(files)

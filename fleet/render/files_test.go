@@ -86,7 +86,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"BOM and CRLF":       {app("till/m.yaml", "\ufeff"+strings.ReplaceAll(greeting, "\n", "\r\n")), read},
 		"joined, with BOMs":  {app("sites/a.yaml", "\ufeffsite: s\n---\n\ufeffsite: t\n"), read},
 		"UTF-16":             {app("till/m.yaml", littleEndian("\ufeff"+greeting), "till/app.yaml", littleEndian("\ufeffname: till")), read},
-		"UTF-16 without BOM": {app("till/app.yaml", littleEndian("name: till")), []string{"till/app.yaml:1: seems to be saved as UTF-16"}},
+		"UTF-16 without BOM": {app("till/app.yaml", littleEndian("name: till")), []string{"till/app.yaml:1: the byte 0x00 is not UTF-8 text"}},
 		"Latin-1":            {app("till/m.yaml", strings.Replace(greeting, "üß", "\xfc\xdf", 1)), []string{"till/m.yaml:4: the byte 0xFC", "save the file as UTF-8"}},
 		"control character":  {app("till/m.yaml", greeting+"\x1a"), []string{"till/m.yaml:5: has the control character U+001A"}},
 		"tab":                {app("till/app.yaml", "targets:\n\t- sites: a"), []string{"till/app.yaml:2: not YAML: the line is indented with a tab"}},

@@ -86,7 +86,7 @@ func TestEachEncodingOfTheOtherFiles(t *testing.T) {
 func TestUnreadableManifestsAreNamed(t *testing.T) {
 	eachRoute(t, func(r route) {
 		r.commit(r.holding(texts{"lfs.yaml": lfsPointer, "latin.yaml": mapWith("m", "a: \xfc"), "wide.yaml": littleEndian(greeting)})).expect(
-			"refused", "lfs.yaml: is a Git LFS pointer", "latin.yaml:4: the byte 0xFC", "wide.yaml:1: seems to be saved as UTF-16")
+			"refused", "lfs.yaml: is a Git LFS pointer", "latin.yaml:4: the byte 0xFC", "wide.yaml:1: the byte 0x00 is not UTF-8 text")
 	})
 }
 
@@ -141,6 +141,9 @@ func TestWhatAnEngineWouldMisread(t *testing.T) {
 		"a tab in a chart":   {chartRepo("", configMap+"\ta: b"), "refused|line 5 is indented with a tab"},
 		"two kustomizations": {kustomized("---\nnamePrefix: a", greeting), "warning: web/raw/kustomization.yaml:3"},
 		"a directive":        {kustomized("", "%YAML 1.1\n---\n"+greeting), "accepted|Grüße"},
+		"NEL line ends":      {kustomized("", strings.ReplaceAll(configMap+"---\n"+greeting, "\n", "\u0085")), "accepted|Grüße"},
+		"U+2028 line ends":   {kustomized("", strings.ReplaceAll(configMap+"---\n"+greeting, "\n", "\u2028")), "accepted|Grüße"},
+		"NEL in a chart":     {chartRepo("", strings.ReplaceAll(configMap+"---\n"+greeting, "\n", "\u0085")), "warning|Helm ignores the text"},
 		"an inline date":     {kustomized(fmt.Sprintf("patches: [{patch: %q}]", mapWith("greeting", "a: 2026-01-02")), greeting), `"a":"2026-01-02"`},
 		"lines after a date": {kustomized("", "# a\n\n\n"+mapWith("m", "a: 2026-01-02")+"odd: 1"), "refused: web/raw/m.yaml:8: odd"},
 		"only a mark":        {rawRepo("", greeting, "web/raw/n.yaml", "\xff\xfe"), "warning: web/raw/n.yaml: is empty"},

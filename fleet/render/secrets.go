@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 // ClearTextAnnotation with the value "allowed" lets a Secret pass that holds nothing worth hiding.
@@ -55,9 +56,7 @@ func (w *work) scanSecrets() {
 			return nil // the walk of package repo has seen the same files
 		}
 		data, err := repo.ReadFile(w.fleet.Files, name)
-		if bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff")) {
-			data = bytes.ReplaceAll(data, []byte{0}, nil) // UTF-16, which the YAML parser reads; the patterns are ASCII
-		}
+		data = plaintext.Decode(data)
 		if err != nil || bytes.IndexByte(data[:min(len(data), 8000)], 0) >= 0 {
 			return nil
 		}

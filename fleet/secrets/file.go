@@ -11,9 +11,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/yamlfile"
 )
@@ -37,22 +36,22 @@ type variable struct{ name, value string }
 var (
 	errNotEncrypted = errors.New("sops has not encrypted it")
 
-	dotenvMAC  = regexp.MustCompile(`(^|[\r\n])sops_mac=ENC\[`)
-	iniSection = regexp.MustCompile(`(?m)^\[sops\]\r?$`)
+	dotenvMAC  = regexp.MustCompile(`(?m)^sops_mac=ENC\[`)
+	iniSection = regexp.MustCompile(`(?m)^\[sops\]$`)
 	// dotenvStanza matches the names that sops flattens an age stanza to.
 	dotenvStanza = regexp.MustCompile(`^(sops_(?:key_groups__list_\d+__map_)?age__list_\d+)__map_recipient$`)
 )
 
 // parseFile tells the format from the content, because names such as db.env.enc say little. Errors: errNotEncrypted.
 func parseFile(data []byte) (*file, error) {
-	// Windows PowerShell saves the output of `sops encrypt FILE >OTHER` as UTF-16.
-	data, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
-	if err != nil || !bytes.Contains(data, []byte(cipherPrefix)) {
+	data = plaintext.Decode(data) // Windows PowerShell saves the output of `sops encrypt FILE >OTHER` as UTF-16
+	if !bytes.Contains(data, []byte(cipherPrefix)) {
 		return nil, errNotEncrypted
 	}
 	if len(data) > maxFileBytes {
 		return nil, remedy.Wrap(fmt.Errorf("the encrypted file has more than %d bytes", maxFileBytes), "keep only secrets in it")
 	}
+	var err error
 	switch object := EncryptedValues(data); {
 	case object != nil:
 		f := &file{object: object, encrypted: len(leaves(object)) > 0}
@@ -72,7 +71,7 @@ func parseFile(data []byte) (*file, error) {
 func parseDotenv(text string) (*file, error) {
 	f, meta := &file{env: []variable{}}, map[string]string{}
 	var stanzas []string
-	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), "\n") {
+	for i, line := range strings.Split(text, "\n") {
 		name, value, ok := strings.Cut(line, "=")
 		if strings.HasPrefix(name, Field+"_") || HoldsCiphertext(value) {
 			value = strings.TrimSpace(value)

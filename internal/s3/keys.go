@@ -10,6 +10,7 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -42,10 +43,7 @@ func ReadKeys(file string) (Keys, error) {
 // ParseKeys returns the keys of the first profile that has an aws_access_key_id. Profile headers are optional, which
 // minio-go's own parser does not allow; that parser would also run a credential_process. Errors quote no input.
 func ParseKeys(text string) (keys Keys, err error) {
-	if strings.Contains(text, "\x00") {
-		return Keys{}, errors.New("the file seems to be saved as UTF-16, and must be UTF-8")
-	}
-	for line := range strings.FieldsFuncSeq(strings.TrimPrefix(text, "\ufeff"), func(r rune) bool { return r == '\n' || r == '\r' }) {
+	for line := range strings.Lines(string(plaintext.Decode([]byte(text)))) {
 		name, value, _ := strings.Cut(line, "=")
 		// Providers also hand out keys as a shell's variables.
 		name = strings.ToLower(strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(name), "export ")))

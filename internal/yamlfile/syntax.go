@@ -21,6 +21,9 @@ func explain(err error, data []byte) *Problem {
 	if strings.Contains(p.Text, "exceeded max depth") {
 		return overLimit(p.Line, errTooDeep)
 	}
+	if strings.Contains(p.Text, "incompatible YAML document") {
+		p.Try = "delete the line that begins with %YAML"
+	}
 	// The parser names no line here, and quotes what may be a password that begins with an asterisk.
 	if m := unknownAnchor.FindStringSubmatch(p.Text); m != nil {
 		p = Problem{Text: "not YAML: an alias names an unknown anchor", Try: "define the anchor first, or quote a value that begins with *"}
@@ -44,43 +47,20 @@ func syntaxProblem(err error) Problem {
 	return p
 }
 
-const (
-	byteOrderMark = "\ufeff"
-	mindSyntax    = "mind indentation, colons and quotes around this line"
-	saveAsUTF8    = "save the file as UTF-8"
-)
-
-// withoutInnerMarks removes the byte order marks of files that were joined into one. The parser would take such a mark
-// for the first letter of a key.
-func withoutInnerMarks(data []byte) []byte {
-	if inner := []byte("\n" + byteOrderMark); bytes.Contains(data, inner) && utf8.Valid(data) {
-		return bytes.ReplaceAll(data, inner, []byte("\n"))
-	}
-	return data
-}
+const mindSyntax = "mind indentation, colons and quotes around this line"
 
 // encodingProblem finds the byte that made the parser give up, for which the parser names no line.
 func encodingProblem(data []byte) (p Problem, found bool) {
-	p = Problem{Line: 1, Try: saveAsUTF8}
-	switch {
-	case bytes.HasPrefix(data, []byte("\xff\xfe\x00\x00")), bytes.HasPrefix(data, []byte("\x00\x00\xfe\xff")):
-		p.Text = "is saved as UTF-32"
-		return p, true
-	case bytes.HasPrefix(data, []byte("\xff\xfe")), bytes.HasPrefix(data, []byte("\xfe\xff")):
-		return p, false // the parser reads UTF-16 that has a byte order mark
-	case len(data) >= 4 && (data[0]|data[2] == 0) != (data[1]|data[3] == 0):
-		p.Text = "seems to be saved as UTF-16 without a byte order mark"
-		return p, true
-	}
+	p = Problem{Line: 1, Try: "save the file as UTF-8"}
 	for len(data) > 0 {
 		r, size := utf8.DecodeRune(data)
 		switch {
-		case r == utf8.RuneError && size == 1:
-			p.Text = fmt.Sprintf("the byte 0x%02X is not UTF-8: the file seems to be saved as Latin-1 or another legacy encoding", data[0])
+		case r == 0, r == utf8.RuneError && size == 1:
+			p.Text = fmt.Sprintf("the byte 0x%02X is not UTF-8 text: the file is damaged, or in another encoding such as Latin-1", data[0])
 			return p, true
 		case r == '\n':
 			p.Line++
-		case unicode.IsControl(r) && !strings.ContainsRune("\t\r\u0085", r):
+		case unicode.IsControl(r) && !strings.ContainsRune("\t\u0085", r):
 			p.Text, p.Try = fmt.Sprintf("has the control character %U, which YAML does not allow", r), "delete the character"
 			return p, true
 		}

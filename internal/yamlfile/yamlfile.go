@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -50,7 +51,9 @@ func (p *Problem) Err(file string) error {
 
 // Each visits the root of each document before the first problem. Aliases remain, and are safe to expand.
 func Each(data []byte, visit func(root *yaml.Node)) *Problem {
-	decoder, budget := yaml.NewDecoder(bytes.NewReader(withoutInnerMarks(data))), NewBudget(len(data))
+	left := budget{nodes: maxNodes + len(data)/4, textBytes: maxTextBytes + 4*len(data)}
+	data = plaintext.Decode(data)
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	for count := 0; ; count++ {
 		var document yaml.Node
 		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
@@ -62,8 +65,8 @@ func Each(data []byte, visit func(root *yaml.Node)) *Problem {
 			return &Problem{Line: document.Line, Text: fmt.Sprintf("more than %d documents", maxDocuments), Try: "split the file", OverLimit: true}
 		}
 		for _, root := range document.Content {
-			if p := budget.Spend(root); p != nil {
-				return p
+			if err := left.spend(root, 0); err != nil {
+				return overLimit(root.Line, err)
 			}
 			visit(root)
 		}
@@ -106,21 +109,40 @@ func Load[T any](path string, load func() (T, error)) (result T, err error) {
 	return result, err
 }
 
-// Budget is what the remaining documents of one file may expand to.
-type Budget struct{ nodes, textBytes int }
-
-// NewBudget returns the budget of a file of the given size.
-func NewBudget(fileBytes int) *Budget {
-	return &Budget{nodes: maxNodes + fileBytes/4, textBytes: maxTextBytes + 4*fileBytes}
-}
-
-// Spend counts a document as if its aliases were expanded.
-func (b *Budget) Spend(root *yaml.Node) *Problem {
-	if err := b.spend(root, 0); err != nil {
-		return overLimit(root.Line, err)
+// Rewrite returns documents that Each has visited in a plain form, for a library that cannot split a file as YAML
+// does. It changes the nodes. Unquoted values stay unquoted, so the library reads them as it would in the file.
+func Rewrite(roots ...*yaml.Node) ([]byte, error) {
+	var documents [][]byte
+	for _, root := range roots {
+		simplify(root)
+		text, err := yaml.Marshal(root)
+		if err != nil {
+			return nil, err
+		}
+		documents = append(documents, text)
 	}
-	return nil
+	return bytes.Join(documents, []byte("---\n")), nil
 }
+
+// simplify removes the forms that the encoder does not always write back with the same value.
+func simplify(n *yaml.Node) {
+	if n.Alias != nil {
+		*n = *n.Alias
+	}
+	n.Anchor, n.HeadComment, n.LineComment, n.FootComment = "", "", "", ""
+	if n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 {
+		n.Style = yaml.DoubleQuotedStyle
+	}
+	if n.Tag == "!!null" {
+		n.Value = "null"
+	}
+	for _, child := range n.Content {
+		simplify(child)
+	}
+}
+
+// budget is what the remaining documents of one file may expand to.
+type budget struct{ nodes, textBytes int }
 
 var errTooDeep = fmt.Errorf("nested deeper than %d", maxDepth)
 
@@ -128,7 +150,8 @@ func overLimit(line int, err error) *Problem {
 	return &Problem{Line: line, Text: err.Error(), Try: "write it with less nesting and fewer aliases", OverLimit: true}
 }
 
-func (b *Budget) spend(n *yaml.Node, depth int) error {
+// spend counts a node as if its aliases were expanded.
+func (b *budget) spend(n *yaml.Node, depth int) error {
 	b.nodes--
 	b.textBytes -= len(n.Value)
 	switch {

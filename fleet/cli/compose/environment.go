@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 // These patterns err towards encrypting: a secret that has been committed cannot be taken back.
@@ -145,7 +147,7 @@ func (t *translator) environment(s *service) {
 			t.note(s.item("environment", name), name, "has no value and stays unset; --env NAME takes the value from your shell")
 		case len(validation.IsRelaxedEnvVarName(name)) > 0:
 			t.refuse(s.key("environment"), fmt.Sprintf("%q cannot name a variable", name), "use printable ASCII, and save env files as UTF-8")
-		case !isText([]byte(*value)) || strings.ContainsRune(*value, '\uFFFD'):
+		case !plaintext.Valid([]byte(*value)) || strings.ContainsRune(*value, '\uFFFD'):
 			t.refuse(s.key("environment"), "the value of "+name+" is not UTF-8 text", "save env files as UTF-8")
 		case t.holdsSecret(*value):
 			t.addSecretVariable(s, name, *value)

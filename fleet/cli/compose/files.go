@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/render/textfile"
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 // The limits of one mount keep its ConfigMap below Kubernetes' 1 MiB, also in base64.
@@ -42,7 +43,7 @@ type fileSet struct {
 }
 
 func (set fileSet) hasBinary() bool {
-	return slices.ContainsFunc(set.files, func(f file) bool { return !isText(f.data) })
+	return slices.ContainsFunc(set.files, func(f file) bool { return !plaintext.Valid(f.data) })
 }
 
 // readTree reads a file, or the files below a directory. Links inside a directory are refused, because they could
@@ -156,7 +157,7 @@ func (t *translator) mountFiles(s *service, set fileSet, target string) {
 			text, binary, items = secret.StringData, secret.Data, &secretItems
 		}
 		key := freeKey(f.path, text, binary)
-		if isText(f.data) {
+		if plaintext.Valid(f.data) {
 			text[key] = string(f.data)
 		} else {
 			binary[key] = f.data

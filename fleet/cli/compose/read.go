@@ -2,6 +2,7 @@ package compose
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -11,10 +12,10 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
-	"go.yaml.in/yaml/v3"
-	yamlv4 "go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/yamlfile"
 )
 
@@ -27,48 +28,22 @@ func readDocument(path string) (document, error) {
 	if err != nil {
 		return document{}, err
 	}
-	roots, p := yamlfile.Read(text)
-	if p != nil && !p.OverLimit {
-		roots, p = readAsCompose(text, p)
-	}
-	if p != nil {
-		return document{}, repo.Findings{{File: path, Line: p.Line, Text: p.Text, Try: p.Try}}
-	}
-	return document{name: path, text: text, roots: roots}, nil
-}
-
-// readAsCompose applies the limits to a file that only compose-go's newer parser accepts, such as one with an unquoted
-// [http://a/?b]. The syntax error stands if that parser fails too.
-func readAsCompose(text []byte, syntax *yamlfile.Problem) (roots []*yaml.Node, _ *yamlfile.Problem) {
-	converted := map[*yamlv4.Node]*yaml.Node{nil: nil}
-	var convert func(*yamlv4.Node) *yaml.Node
-	convert = func(n *yamlv4.Node) *yaml.Node {
-		if c, ok := converted[n]; ok {
-			return c
-		}
-		c := &yaml.Node{Kind: yaml.Kind(n.Kind), Tag: n.Tag, Value: n.Value, Line: n.Line}
-		converted[n] = c
-		c.Alias = convert(n.Alias)
-		for _, item := range n.Content {
-			c.Content = append(c.Content, convert(item))
-		}
-		return c
-	}
-	budget := yamlfile.NewBudget(len(text))
-	for decoder := yamlv4.NewDecoder(bytes.NewReader(text)); ; {
-		var n yamlv4.Node
-		if err := decoder.Decode(&n); errors.Is(err, io.EOF) {
-			return roots, nil
-		} else if err != nil {
-			return nil, syntax
-		}
-		for _, root := range convert(&n).Content {
-			if p := budget.Spend(root); p != nil {
-				return nil, p
+	d := document{name: path, text: text}
+	err = yamlfile.Guard(text, func() error {
+		for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; { // compose-go's parser
+			var n yaml.Node
+			if err := decoder.Decode(&n); errors.Is(err, io.EOF) {
+				return nil
+			} else if err != nil {
+				return err
 			}
-			roots = append(roots, root)
+			d.roots = append(d.roots, n.Content...)
 		}
+	})
+	if err != nil {
+		return document{}, repo.Findings{{File: path, Text: err.Error(), Try: cmp.Or(remedy.Of(err), "correct the file")}}
 	}
+	return d, nil
 }
 
 // scope is what the paths in a Compose file are resolved with.

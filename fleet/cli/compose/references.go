@@ -11,6 +11,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 var (
@@ -63,7 +64,7 @@ func (t *translator) settings(s *service) (all []setting) {
 	}
 	all = append(all, setting{place: t.locate(s.key("command")), text: command, ofProxy: isProxy})
 	for _, f := range s.files {
-		if !isText(f.data) {
+		if !plaintext.Valid(f.data) {
 			continue
 		}
 		content, lookup := string(f.data), new(expansion).bound(env.Resolve)

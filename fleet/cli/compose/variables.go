@@ -17,6 +17,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -42,7 +43,7 @@ func (t *translator) variables(dir string) (types.Mapping, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !isText(text) || bytes.Count(text, []byte("\r")) != bytes.Count(text, []byte("\r\n")) {
+		if !plaintext.Valid(text) || bytes.Count(text, []byte("\r")) != bytes.Count(text, []byte("\r\n")) {
 			return nil, repo.Findings{{File: file, Text: "is not UTF-8 text with LF or CRLF line ends", Try: "save the file in that form"}}
 		}
 		if err := t.parseEnvFile(document{name: file, text: text}, "", fromFiles, values.Resolve); err != nil {
@@ -196,8 +197,8 @@ func (t *translator) reportWarnings(messages []string) {
 // parseRaw reads an env_file with `format: raw`, which compose-go leaves to its callers. Values are taken as they stand.
 func parseRaw(r io.Reader, _ string, values map[string]string, lookup func(string) (string, bool)) error {
 	text, err := io.ReadAll(r)
-	for line := range strings.Lines(strings.TrimPrefix(string(text), "\uFEFF")) {
-		name, value, set := strings.Cut(strings.TrimRight(strings.TrimLeft(line, " \t"), "\r\n"), "=")
+	for line := range strings.Lines(string(plaintext.Decode(text))) {
+		name, value, set := strings.Cut(strings.TrimRight(strings.TrimLeft(line, " \t"), "\n"), "=")
 		if !set {
 			value, set = lookup(name)
 		}

@@ -36,8 +36,8 @@ func TestLineBreaksInTheHeader(t *testing.T) {
 
 func TestDamagedFilesAreRefused(t *testing.T) {
 	for file, want := range map[string]string{
-		"site,var:a\ns1,Città\ns2,Forl\xec\n":   "UTF-8 in line 2, and another in line 3",
-		"site,var:a\rs1,Forl\xec\rs2,Città\r":   "UTF-8 in line 3, and another in line 2",
+		"site,var:a\ns1,Città\ns2,Forl\xec\n":   "line 3: a character is damaged, or not in UTF-8",
+		"site,var:a\rs1,Forl\xec\rs2,Città\r":   "line 2: a character is damaged, or not in UTF-8",
 		"site,\"password\ns1,hunter2\"\ns2,x\n": "line 1: a cell of the header spans",
 	} {
 		_, err := inventory.Read(strings.NewReader(file), "")

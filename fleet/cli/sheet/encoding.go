@@ -2,101 +2,69 @@ package sheet
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
-	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/charmap"
-	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/ianaindex"
 
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
 const saveAsCSV = `save the file as "CSV UTF-8"`
 
-var lineEndings = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n")
-
-// decode returns the text as UTF-8 with \n line endings, and a note if the encoding was assumed.
-func decode(data []byte, codePage string) (text, note string, err error) {
-	legacy, err := findCodePage(codePage)
-	if err != nil {
-		return "", "", err
+// decode returns the text of a file. The named encoding, if any, is for a file that is not Unicode.
+func (t *Table) decode(data []byte, name string) (string, error) {
+	if bytes.HasPrefix(data, []byte("PK\x03\x04")) || bytes.HasPrefix(data, []byte("\xd0\xcf\x11\xe0")) {
+		return "", remedy.Wrap(errors.New("the file is a workbook, not CSV"), saveAsCSV)
 	}
-	starts := func(prefix string) bool { return bytes.HasPrefix(data, []byte(prefix)) }
-	var from encoding.Encoding
-	assumed := false
-	switch {
-	case starts("PK\x03\x04"), starts("\xd0\xcf\x11\xe0"):
-		return "", "", remedy.Wrap(errors.New("the file is a workbook, not CSV"), saveAsCSV)
-	case starts("\xff\xfe\x00\x00"), starts("\x00\x00\xfe\xff"):
-		return "", "", remedy.Wrap(errors.New("the file is saved as UTF-32"), saveAsCSV)
-	case starts("\xff\xfe"), len(data) > 1 && data[0] != 0 && data[1] == 0:
-		from = unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)
-	case starts("\xfe\xff"), len(data) > 1 && data[0] == 0 && data[1] != 0:
-		from = unicode.UTF16(unicode.BigEndian, unicode.UseBOM)
-	case starts("\ufeff"), utf8.Valid(data):
-		from = unicode.UTF8BOM
-	default:
-		from, assumed = legacy, codePage == ""
-		// A line of a code page can be valid UTF-8 by chance, so a user who names the code page gets only a note.
-		if note = mixedEncodings(string(data)); note != "" && assumed {
-			return "", "", remedy.Wrap(errors.New(note),
-				"retype the accented letters there and "+saveAsCSV+"; if all of it has one code page, name that with --encoding")
+	text := plaintext.Decode(data)
+	if name != "" {
+		named, err := findEncoding(name)
+		if err != nil {
+			return "", err
+		}
+		if !plaintext.Valid(text) || isASCII(string(data)) { // ISO-2022-JP has only the bytes of ASCII
+			if data, err = named.NewDecoder().Bytes(data); err != nil {
+				return "", remedy.Wrap(fmt.Errorf("decode the file: %w", err), saveAsCSV)
+			}
+			text = plaintext.Decode(data)
+		} else if !strings.HasPrefix(Fold(name), "utf") {
+			t.Notes = append(t.Notes, "the file is Unicode, so --encoding does not apply")
 		}
 	}
-	decoded, err := from.NewDecoder().Bytes(data)
-	if err != nil {
-		return "", "", remedy.Wrap(fmt.Errorf("decode the file: %w", err), saveAsCSV)
+	var damaged []int
+	for i, line := range bytes.Split(text, []byte("\n")) {
+		if bytes.ContainsAny(line, "\x00\x1b\ufffd") { // U+FFFD also matches any invalid byte
+			damaged = append(damaged, i+1)
+		}
 	}
-	text = strings.TrimSuffix(string(decoded), "\x1a") // DOS's end of file
-	text = lineEndings.Replace(text)
-	lineAt := func(i int) int { return 1 + strings.Count(text[:i], "\n") }
-	if i := strings.IndexAny(text, "\x00\ufffd"); i >= 0 {
-		return "", "", remedy.Wrap(fmt.Errorf("line %d has a character that is damaged or in another encoding", lineAt(i)),
-			saveAsCSV+", or name its code page with --encoding")
+	if len(damaged) > 0 {
+		return "", remedy.Wrap(fmt.Errorf("%s: a character is damaged, or not in %s", listLines(damaged), cmp.Or(name, "UTF-8")),
+			saveAsCSV+", or name its encoding, such as --encoding windows-1252 for Excel in Western Europe and the Americas")
 	}
-	if assumed {
-		first := strings.IndexFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
-		note = fmt.Sprintf("line %d is not UTF-8, so the file is read as Windows-1252; name another code page with --encoding",
-			lineAt(max(first, 0)))
-	}
-	return text, note, nil
+	return strings.TrimSuffix(string(text), "\x1a"), nil // DOS's end of file
 }
 
-// mixedEncodings names the lines of a file that are not UTF-8, if other lines are.
-func mixedEncodings(text string) string {
-	var legacy []int
-	number, firstUTF8 := 0, 0
-	for line := range strings.Lines(lineEndings.Replace(text)) {
-		if number++; !utf8.ValidString(line) {
-			legacy = append(legacy, number)
-		} else if firstUTF8 == 0 && !isASCII(line) {
-			firstUTF8 = number
-		}
-	}
-	if firstUTF8 == 0 {
-		return ""
-	}
-	return fmt.Sprintf("the file has two encodings: UTF-8 in line %d, and another in %s", firstUTF8, listLines(legacy))
+// aliases are common names that neither index has.
+var aliases = map[string]string{
+	"macroman": "macintosh", "cp858": "ibm00858", "cp874": "windows-874", "cp932": "shift_jis", "cp949": "euc-kr", "cp950": "big5",
 }
 
-// findCodePage knows single-byte code pages only: the tables of the East Asian encodings would add a megabyte.
-func findCodePage(name string) (encoding.Encoding, error) {
-	if name == "" {
-		return charmap.Windows1252, nil
+// findEncoding takes IANA's names, which include the code pages of DOS, and those of browsers, such as cp1250.
+func findEncoding(name string) (encoding.Encoding, error) {
+	known := cmp.Or(aliases[Fold(name)], name)
+	if e, err := ianaindex.IANA.Encoding(known); err == nil && e != nil {
+		return e, nil
 	}
-	short := strings.NewReplacer("windows", "", "ibm", "", "codepage", "", "cp", "", "latin1", "iso88591", "macroman", "macintosh")
-	want := short.Replace(Fold(name))
-	if want == "utf8" {
-		return unicode.UTF8, nil
+	e, err := htmlindex.Get(known)
+	if err != nil {
+		return nil, remedy.Wrap(fmt.Errorf("there is no encoding %q", name),
+			"use a name such as windows-1250, iso-8859-15, cp850, macintosh or shift_jis, or "+saveAsCSV)
 	}
-	for _, e := range charmap.All {
-		if short.Replace(Fold(fmt.Sprint(e))) == want {
-			return e, nil
-		}
-	}
-	return nil, remedy.Wrap(fmt.Errorf("there is no code page %q", name),
-		"use a name such as windows-1250, iso-8859-15, cp850 or macintosh, or "+saveAsCSV)
+	return e, nil
 }

@@ -1,8 +1,8 @@
 // Package sheet reads a table from a CSV file, in the forms in which spreadsheets save one.
 //
 // The delimiter is a comma, semicolon, tab or bar, and is taken from a "sep=" line or from the header. The text is
-// UTF-8, UTF-16 or a legacy code page. Title lines above the header, empty rows, empty columns and white space around
-// cells are dropped. Cells can hold passwords, so no error or note quotes a cell.
+// Unicode, or in the encoding that the user names. Title lines above the header, empty rows, empty columns and white
+// space around cells are dropped. Cells can hold passwords, so no error or note quotes a cell.
 package sheet
 
 import (
@@ -31,7 +31,7 @@ const (
 // Options say how to read a file.
 type Options struct {
 	Key      string // a column that the header must have, as Fold returns its name
-	Encoding string // code page of a file that is not Unicode; empty assumes Windows-1252, with a note
+	Encoding string // of a file that is not Unicode; if empty, such a file is refused
 }
 
 // Table is the content of a file.
@@ -65,12 +65,9 @@ func Read(r io.Reader, o Options) (*Table, error) {
 		return nil, remedy.Wrap(fmt.Errorf("the file is larger than %d MiB", MaxBytes>>20), "split the file")
 	}
 	t := &Table{}
-	text, note, err := decode(data, o.Encoding)
+	text, err := t.decode(data, o.Encoding)
 	if err != nil {
 		return nil, err
-	}
-	if note != "" {
-		t.Notes = append(t.Notes, note)
 	}
 	candidates := delimiters
 	if m := sepLine.FindStringSubmatch(text); m != nil {

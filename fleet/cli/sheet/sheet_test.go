@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/atollhq/atoll/fleet/cli/sheet"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func asUTF16(text string, bigEndian bool) string {
@@ -25,8 +26,10 @@ var forms = []struct{ name, file, encoding, note string }{
 	{name: "plain", file: "site,name\ns1,Köln\n"},
 	{name: "semicolons and a BOM", file: "\ufeffSite;Name\r\ns1;Köln\r\n"},
 	{name: "Excel's Unicode text", file: asUTF16("\ufeffSITE\tNAME\r\ns1\tKöln\r\n", false)},
-	{name: "UTF-16BE without a BOM", file: asUTF16("site,name\ns1,Köln", true)},
-	{name: "Windows-1252", file: "site;name\r\ns1;K\xf6ln\r\n", note: "line 2 is not UTF-8"},
+	{name: "UTF-16BE without a BOM", file: asUTF16("site,name\ns1,Köln", true), encoding: "utf-16be"},
+	{name: "Windows-1252", file: "site;name\r\ns1;K\xf6ln\r\n", encoding: "cp1252"},
+	{name: "Chinese", file: "site,name\ns1,K\x81\x30\x8b\x32ln\n", encoding: "GB18030"},
+	{name: "UTF-8 despite the flag", file: "site,name\ns1,Köln\n", encoding: "windows-1250", note: "does not apply"},
 	{name: "DOS code page", file: "site;name\r\ns1;K\x94ln\r\n\x1a", encoding: "cp850"},
 	{name: "old Macintosh", file: "site,name\rs1,K\x9aln\r", encoding: "macroman"},
 	{name: "sep line", file: "sep=~\r\nsite~name\r\ns1~Köln\r\n"},
@@ -66,17 +69,20 @@ func TestLinesAndEmptyCells(t *testing.T) {
 
 func TestErrorsQuoteNoCell(t *testing.T) {
 	for file, want := range map[string]string{
-		"":                                    "no header",
-		"s1,10.0.0.1,hunter2\n":               "no header",
-		"site,password\ns1,a\ns2,hunter2\"x":  "line 3",
-		"site,password\ns1,\"hunter2\ns2,b":   "line 2",
-		"\ufeffsite,password\ns1,hunter2\xe4": "line 2 has a character that is damaged",
-		"PK\x03\x04hunter2":                   "workbook",
+		"":                                          "no header",
+		"s1,10.0.0.1,hunter2\n":                     "no header",
+		"site,password\ns1,a\ns2,hunter2\"x":        "line 3",
+		"site,password\ns1,\"hunter2\ns2,b":         "line 2",
+		"\ufeffsite,password\ns1,hunter2\xe4":       "line 2: a character is damaged",
+		"site,password\ns1,hunter2\xe4":             "--encoding",
+		asUTF16("site,password\ns1,hunter2", false): "--encoding",
+		asUTF16("\ufeffsite,password\ns1,hunter2", false) + "\x3d\xd8": "line 2: a character is damaged",
+		"PK\x03\x04hunter2": "workbook",
 		"site\n" + strings.Repeat("a\n", sheet.MaxRows+1): "more than 50000 rows",
 		strings.Repeat("a", sheet.MaxBytes+1):             "larger than 16 MiB",
 	} {
 		_, err := sheet.Read(strings.NewReader(file), sheet.Options{Key: "site"})
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+		if err == nil || !strings.Contains(err.Error()+remedy.Of(err), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%.40q: got %v, want %q", file, err, want)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -39,7 +40,7 @@ type knownHost struct {
 
 func parseKnownHosts(file []byte) (knownHosts, error) {
 	var all knownHosts
-	for rest := bytes.TrimPrefix(file, []byte("\ufeff")); ; {
+	for rest := plaintext.Decode(file); ; {
 		marker, names, key, _, more, err := ssh.ParseKnownHosts(rest)
 		switch {
 		case errors.Is(err, io.EOF) && !slices.ContainsFunc(all, func(k knownHost) bool { return k.marker != markerRevoked }):

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ProtonMail/go-crypto/openpgp"
 
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
@@ -50,7 +51,7 @@ func Parse(files map[string][]byte) (*List, error) {
 			return nil, remedy.Wrap(fmt.Errorf("the keys take more than %s", prose.Bytes(MaxBytes)),
 				"export OpenPGP keys with --export-options export-minimal")
 		}
-		if line, err := list.addFile(string(files[name])); err != nil {
+		if line, err := list.addFile(string(plaintext.Decode(files[name]))); err != nil {
 			if remedy.Of(err) == "" {
 				err = remedy.Wrap(err, exportKeys)
 			}
@@ -66,7 +67,7 @@ func Parse(files map[string][]byte) (*List, error) {
 // addFile returns the number of the line at which it failed.
 func (l *List) addFile(text string) (number int, err error) {
 	var armored []string // the lines of an OpenPGP block that has not ended yet
-	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
+	for line := range strings.Lines(text) {
 		number++
 		switch line = strings.TrimSpace(line); {
 		case strings.Contains(line, "-----BEGIN") && strings.Contains(line, "PRIVATE KEY"):

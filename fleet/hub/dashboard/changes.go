@@ -7,7 +7,8 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 // Changes is what a release changes in the repository.
@@ -138,7 +139,7 @@ func (c *Change) compare(a, b []byte) {
 		c.Note = "too long to be shown"
 		return
 	}
-	if !utf8.Valid(a) || !utf8.Valid(b) || bytes.IndexByte(a, 0) >= 0 || bytes.IndexByte(b, 0) >= 0 {
+	if !plaintext.Valid(a) || !plaintext.Valid(b) {
 		c.Note = "not text"
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"sigs.k8s.io/kustomize/api/konfig"
 
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -141,7 +142,7 @@ func (s *survey) add(files fs.FS, name string) {
 		s.kustomizations[path.Dir(name)] = slices.Concat(takeTexts(k, "resources"), takeTexts(k, "bases"))
 	case (base == "fleet.yaml" || base == "fleet.yml") && !otherKey.Match(data):
 		s.bundles = append(s.bundles, name)
-	case toolGroup.Match(bytes.ReplaceAll(data, []byte{0}, nil)): // also in UTF-16
+	case toolGroup.Match(plaintext.Decode(data)):
 		if _, bad := repo.ParseYAML(name, data); len(bad) > 0 {
 			s.unreadable = append(s.unreadable, bad[0])
 		}

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"errors"
 	"path"
 	"regexp"
 	"slices"
@@ -12,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 	"sigs.k8s.io/kustomize/api/konfig"
+	"sigs.k8s.io/kustomize/kyaml/kio"
 
 	"github.com/atollhq/atoll/fleet/render/fetch"
 	"github.com/atollhq/atoll/fleet/render/repo"
@@ -103,47 +103,28 @@ func (p *preparer) checkData(file string) {
 	}
 }
 
-// oddSeparator matches a directive, or content on the line of a separator. kustomize cannot split such a file.
-var oddSeparator = regexp.MustCompile(`\n(%|---[ \t]+[^\s#])`)
-
 // reencode gives kustomize a manifest as repo.ParseYAML has read it, where kustomize would read the file differently.
 func (p *preparer) reencode(file string, data []byte, docs []repo.Document) {
 	if slices.Contains(konfig.RecognizedKustomizationFileNames(), path.Base(file)) {
 		return // a kustomization must stay as it was checked
 	}
 	// kustomize would take the comments that sops writes into lists for items.
-	differs := bytes.Contains(data, []byte(",type:comment]")) || bytes.HasPrefix(data, []byte("%")) || oddSeparator.Match(data)
+	differs := bytes.Contains(data, []byte(",type:comment]"))
+	var roots []*yaml.Node
 	for _, d := range docs {
-		differs = textfile.QuoteText(d.Root) || differs
+		if d.Root.ShortTag() != "!!null" {
+			differs, roots = textfile.QuoteText(d.Root) || differs, append(roots, d.Root)
+		}
 	}
-	if !differs || len(docs) == 0 {
+	// Its reader cuts the text at lines of dashes, and so loses or refuses some documents of valid YAML.
+	reader := kio.ByteReader{Reader: bytes.NewReader(data), OmitReaderAnnotations: true, DisableUnwrapping: true}
+	if seen, err := reader.Read(); !differs && err == nil && len(seen) == len(roots) {
 		return
 	}
-	var out bytes.Buffer
-	var err error
-	encoder := yaml.NewEncoder(&out)
-	for _, d := range docs {
-		simplify(d.Root)
-		err = errors.Join(err, encoder.Encode(d.Root))
-	}
-	err = errors.Join(err, encoder.Close())
+	text, err := yamlfile.Rewrite(roots...)
 	if err != nil {
 		p.refuse(repo.Finding{File: file}, err)
 	}
 	p.written.Add(file, data)
-	p.files.Add(file, out.Bytes())
-}
-
-// simplify removes the forms that the encoder does not always write back with the same value.
-func simplify(n *yaml.Node) {
-	n.Anchor, n.HeadComment, n.LineComment, n.FootComment = "", "", "", ""
-	if n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 {
-		n.Style = yaml.DoubleQuotedStyle
-	}
-	if n.Tag == "!!null" {
-		n.Value = "null"
-	}
-	for _, child := range n.Content {
-		simplify(child)
-	}
+	p.files.Add(file, text)
 }

@@ -6,58 +6,24 @@
 package textfile
 
 import (
-	"bytes"
 	"regexp"
-	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
-
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/yamlfile"
 )
 
-const byteOrderMark = "\ufeff"
-
-// Decode returns text as UTF-8, with LF line endings and without byte order marks. Lines keep their numbers. Data in
-// another encoding than UTF-8 or marked UTF-16 is returned unchanged, for Check to explain.
+// Decode is plaintext.Decode, but leaves data that is no text as it is: a chart with Latin-1 in a comment renders all
+// the same, and its bytes are part of the bundle.
 func Decode(data []byte) []byte {
-	data = fromUTF16(data)
-	if (!bytes.Contains(data, []byte("\r")) && !bytes.Contains(data, []byte(byteOrderMark))) || !isText(data) {
-		return data
+	if text := plaintext.Decode(data); plaintext.Valid(text) {
+		return text
 	}
-	data = bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n"))
-	data = bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
-	text := make([]byte, 0, len(data))
-	for line := range bytes.Lines(data) { // files that were joined into one have a mark each
-		text = append(text, bytes.TrimLeft(line, byteOrderMark)...)
-	}
-	return text
+	return data
 }
-
-func fromUTF16(data []byte) []byte {
-	order := unicode.LittleEndian
-	if bytes.HasPrefix(data, []byte("\xfe\xff")) {
-		order = unicode.BigEndian
-	} else if !bytes.HasPrefix(data, []byte("\xff\xfe")) {
-		return data
-	}
-	encoding := unicode.UTF16(order, unicode.IgnoreBOM)
-	text, err := encoding.NewDecoder().Bytes(data)
-	if err != nil || !isText(text) { // UTF-32 begins with the same mark
-		return data
-	}
-	// The decoder replaces damaged characters without an error.
-	again, err := encoding.NewEncoder().Bytes(text)
-	if err != nil || !bytes.Equal(again, data) {
-		return data
-	}
-	return text
-}
-
-func isText(data []byte) bool { return utf8.Valid(data) && bytes.IndexByte(data, 0) < 0 }
 
 // Check says why a result of Decode is not the author's text, or returns nil. The text need not be YAML.
 func Check(text []byte) *yamlfile.Problem {
-	if isText(text) {
+	if plaintext.Valid(text) {
 		return Pointer(text)
 	}
 	return yamlfile.Check(text) // reports the encoding before any syntax error

@@ -15,6 +15,8 @@ import (
 	"unicode"
 
 	"github.com/coredns/caddy/caddyfile"
+
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 // Plugins returns the plugins that are linked into atoll and that an addition may use.
@@ -68,7 +70,7 @@ func Parse(name, text string) (Addition, error) {
 func ParseFile(name, text string) (Addition, error) {
 	override := strings.HasSuffix(name, ".override")
 	if override {
-		text = ". { " + strings.TrimPrefix(text, "\uFEFF") + "\n}" // on the first line, to keep line numbers
+		text = ". { " + string(plaintext.Decode([]byte(text))) + "\n}" // on the first line, to keep line numbers
 	}
 	blocks, err := caddyfile.Parse(name, strings.NewReader(text), nil)
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 const (
@@ -42,8 +44,7 @@ func (c Certificate) Text(now time.Time) string {
 
 // Parse returns the certificates of a PEM text. It skips keys and damaged blocks, which the text's users report.
 func Parse(text []byte) (all []*x509.Certificate) {
-	text = bytes.ReplaceAll(text, []byte("\uFEFF"), nil) // Windows tools begin files with a byte order mark
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(plaintext.Decode(text)); block != nil; block, rest = pem.Decode(rest) {
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
 			all = append(all, cert)
 		}

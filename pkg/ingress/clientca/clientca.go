@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 const (
@@ -53,7 +55,7 @@ func IsCRL(data []byte) bool {
 // onlyBlocks drops the text between PEM blocks. It counts the blocks, because the decoder skips a damaged one, and a
 // skipped CRL would admit revoked certificates.
 func onlyBlocks(key string, text []byte, kind string) (clean []byte, err error) {
-	text = bytes.TrimSpace(bytes.ReplaceAll(text, []byte("\uFEFF"), nil))
+	text = bytes.TrimSpace(plaintext.Decode(text))
 	unread := max(bytes.Count(text, []byte("-----BEGIN")), bytes.Count(text, []byte("-----END")))
 	for block, rest := pem.Decode(text); block != nil && block.Type == kind; block, rest = pem.Decode(rest) {
 		clean = append(clean, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: block.Bytes})...)

@@ -23,6 +23,8 @@ import (
 	"github.com/GehirnInc/crypt/sha256_crypt"
 	"github.com/GehirnInc/crypt/sha512_crypt"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 const (
@@ -56,8 +58,8 @@ func Parse(file []byte) (Users, error) {
 	}
 	users := Users{}
 	var skipped []error
-	for i, line := range strings.Split(string(file), "\n") {
-		if line = strings.Trim(line, " \t\r\uFEFF"); line == "" || line[0] == '#' {
+	for i, line := range strings.Split(string(plaintext.Decode(file)), "\n") {
+		if line = strings.Trim(line, " \t"); line == "" || line[0] == '#' {
 			continue
 		}
 		name, rest, _ := strings.Cut(line, ":")

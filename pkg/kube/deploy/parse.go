@@ -2,22 +2,21 @@ package deploy
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
-	"strconv"
 	"strings"
-	"unicode/utf8"
 
+	"go.yaml.in/yaml/v3"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
-	"sigs.k8s.io/yaml"
+	kyaml "sigs.k8s.io/yaml"
 
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/yamlfile"
 )
@@ -50,8 +49,7 @@ func objectName(o *unstructured.Unstructured) string {
 // Parse reads the objects of a file. Files whose name ends in .json hold JSON values, all others YAML documents; lists become
 // their items. All mistakes are returned together; then there are no documents, because half a file must not be applied.
 func Parse(name string, data []byte) ([]Document, []FileError) {
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
-	if !utf8.Valid(data) {
+	if data = plaintext.Decode(data); !plaintext.Valid(data) {
 		return nil, []FileError{fileError(0, 0, "", remedy.Wrap(errors.New("the file is not UTF-8 text"), "save it as UTF-8"))}
 	}
 	p := parser{}
@@ -81,27 +79,31 @@ func (p *parser) fail(doc, line int, object string, err error) {
 }
 
 func (p *parser) yaml(data []byte) {
-	if bad := yamlfile.Check(data); bad != nil && bad.OverLimit { // the documents share the limits
-		p.fail(0, bad.Line, "", bad.Err(""))
-		return
-	}
-	// In YAML a carriage return alone ends a line too. If split missed that, only the first document would be read.
-	data = []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data)))
-	for i, part := range split(data) {
-		var raw []byte
-		err := yamlfile.Guard(part.text, func() (err error) {
-			raw, err = yaml.YAMLToJSONStrict(part.text)
-			return err
-		})
-		if err != nil {
-			try := cmp.Or(remedy.Of(err), "correct the file")
-			line, err := inFile(err, part.line)
-			p.fail(i+1, line, "", remedy.Wrap(err, "%s; the objects of the file's last good version stay as they are", try))
-			continue
+	const kept = "; the objects of the file's last good version stay as they are"
+	number := 1
+	bad := yamlfile.Each(data, func(root *yaml.Node) {
+		if root.ShortTag() == "!!null" {
+			return
 		}
-		p.object(i+1, part.line, raw)
+		text, err := yamlfile.Rewrite(root)
+		if err == nil {
+			text, err = kyaml.YAMLToJSONStrict(text) // reads values as kubectl does
+		}
+		if err != nil {
+			cause := strings.TrimSpace(parserNoise.ReplaceAllString(err.Error(), " "))
+			p.fail(number, root.Line, "", remedy.Wrap(errors.New(cause), "correct the document"+kept))
+		} else {
+			p.object(number, root.Line, text)
+		}
+		number++
+	})
+	if bad != nil {
+		p.fail(number, bad.Line, "", remedy.Wrap(errors.New(bad.Text), "%s"+kept, bad.Try))
 	}
 }
+
+// parserNoise matches what says nothing to a reader. The line numbers are those of the rewritten document.
+var parserNoise = regexp.MustCompile(`^yaml: (unmarshal errors:)?|\s*line \d+: `)
 
 func (p *parser) json(data []byte) {
 	dec := json.NewDecoder(bytes.NewReader(data))
@@ -185,81 +187,4 @@ func check(obj *unstructured.Unstructured) error {
 		return remedy.Wrap(errors.New("metadata.name is missing"), "give a name; generateName would make another object each time")
 	}
 	return nil
-}
-
-type part struct {
-	line int // of its first line in the file, from 1
-	text []byte
-}
-
-// split cuts YAML text at the lines that end a document. Such a line begins in the first column, where no content of a document can
-// stand, so no YAML needs to be understood. Parts without content are left out.
-func split(data []byte) []part {
-	var parts []part
-	begin, line := 0, 1
-	flush := func(end int) {
-		if text := data[begin:end]; hasContent(text) {
-			parts = append(parts, part{line: line - bytes.Count(text, []byte("\n")), text: text})
-		}
-	}
-	for at := 0; at < len(data); {
-		end := len(data)
-		if i := bytes.IndexByte(data[at:], '\n'); i >= 0 {
-			end = at + i + 1
-		}
-		switch text := bytes.TrimRight(data[at:end], "\r\n"); {
-		case isMarker(text, "---"):
-			flush(at)
-			begin = at + len("---") // what follows on the line belongs to the new document
-		case isMarker(text, "..."):
-			flush(at)
-			begin = end
-		}
-		if end > at && data[end-1] == '\n' {
-			line++
-		}
-		at = end
-	}
-	flush(len(data))
-	return parts
-}
-
-func isMarker(line []byte, marker string) bool {
-	rest, found := bytes.CutPrefix(line, []byte(marker))
-	return found && (len(rest) == 0 || rest[0] == ' ' || rest[0] == '\t')
-}
-
-// hasContent tells whether there is anything but comments and directives.
-func hasContent(text []byte) bool {
-	for line := range bytes.Lines(text) {
-		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' && line[0] != '%' {
-			return true
-		}
-	}
-	return false
-}
-
-var yamlLine = regexp.MustCompile(`line (\d+)`)
-
-// inFile turns the line numbers of an error about a document that begins at line first into those of the file. It returns the
-// first of them, and the error with all of them.
-func inFile(err error, first int) (int, error) {
-	at := first
-	text := yamlLine.ReplaceAllStringFunc(plain(err).Error(), func(m string) string {
-		n, _ := strconv.Atoi(m[len("line "):])
-		if at == first {
-			at = first + n - 1
-		}
-		return "line " + strconv.Itoa(first+n-1)
-	})
-	return at, errors.New(text)
-}
-
-// plain takes from an error of a library what says nothing to a reader.
-func plain(err error) error {
-	text := err.Error()
-	for _, prefix := range []string{"error converting YAML to JSON: ", "yaml: ", "unmarshal errors:"} {
-		text = strings.TrimSpace(strings.TrimPrefix(text, prefix))
-	}
-	return errors.New(strings.Join(strings.Fields(text), " "))
 }

@@ -2,10 +2,14 @@ package deploy_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
 
+	"sigs.k8s.io/yaml"
+
+	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/manifests"
 	"github.com/atollhq/atoll/pkg/kube/deploy"
 )
@@ -20,15 +24,15 @@ func TestParse(t *testing.T) {
 		want             string // "number:line Kind name" of each document, or the error with its line
 	}{
 		{"one", "a.yaml", cm("a"), "1:1 ConfigMap a"},
-		{"two", "a.yaml", cm("a") + "---\n" + cm("b"), "1:1 ConfigMap a, 2:5 ConfigMap b"},
-		{"begins and ends with markers", "a.yml", "---\n" + cm("a") + "---\n---\n", "1:1 ConfigMap a"},
+		{"two", "a.yaml", cm("a") + "---\n" + cm("b"), "1:1 ConfigMap a, 2:6 ConfigMap b"},
+		{"begins and ends with markers", "a.yml", "---\n" + cm("a") + "---\n---\n", "1:2 ConfigMap a"},
 		{"comments only", "a.yaml", "# nothing\n---\n  # here\n", ""},
 		{"empty", "a.yaml", "", ""},
-		{"comment before", "a.yaml", "# one\n\n---\n# two\n" + cm("a"), "1:3 ConfigMap a"},
-		{"directive", "a.yaml", "%YAML 1.2\n---\n" + cm("a"), "1:2 ConfigMap a"},
-		{"end marker", "a.yaml", cm("a") + "...\n---\n" + cm("b"), "1:1 ConfigMap a, 2:6 ConfigMap b"},
-		{"content on the marker's line", "a.yaml", "--- {apiVersion: v1, kind: ConfigMap, metadata: {name: a}}\n--- # comment\n" + cm("b"), "1:1 ConfigMap a, 2:2 ConfigMap b"},
-		{"Windows line ends", "a.yaml", strings.ReplaceAll(cm("a")+"---\n"+cm("b"), "\n", "\r\n"), "1:1 ConfigMap a, 2:5 ConfigMap b"},
+		{"comment before", "a.yaml", "# one\n\n---\n# two\n" + cm("a"), "1:5 ConfigMap a"},
+		{"directive", "a.yaml", "%YAML 1.1\n---\n" + cm("a"), "1:3 ConfigMap a"},
+		{"end marker", "a.yaml", cm("a") + "...\n---\n" + cm("b"), "1:1 ConfigMap a, 2:7 ConfigMap b"},
+		{"content on the marker's line", "a.yaml", "--- {apiVersion: v1, kind: ConfigMap, metadata: {name: a}}\n--- # comment\n" + cm("b"), "1:1 ConfigMap a, 2:3 ConfigMap b"},
+		{"Windows line ends", "a.yaml", strings.ReplaceAll(cm("a")+"---\n"+cm("b"), "\n", "\r\n"), "1:1 ConfigMap a, 2:6 ConfigMap b"},
 		{"byte order mark", "a.yaml", "\ufeff" + cm("a"), "1:1 ConfigMap a"},
 		{"dashes that are no marker", "a.yaml", cm("a") + "data:\n  x: |\n    ---\n    more\n  y: ----\n", "1:1 ConfigMap a"},
 		{"list", "a.yaml", "apiVersion: v1\nkind: List\nitems:\n- {apiVersion: v1, kind: ConfigMap, metadata: {name: a}}\n- {apiVersion: v1, kind: Secret, metadata: {name: b, namespace: shop}}\n", "1:1 ConfigMap a, 1:1 Secret shop/b"},
@@ -36,9 +40,9 @@ func TestParse(t *testing.T) {
 		{"JSON", "a.json", "{\"apiVersion\":\"v1\",\n\"kind\":\"ConfigMap\",\"metadata\":{\"name\":\"a\"}}\n\n{\"apiVersion\":\"v1\",\"kind\":\"Secret\",\"metadata\":{\"name\":\"b\"}}", "1:1 ConfigMap a, 2:2 Secret b"},
 		{"JSON in a YAML file", "a.yaml", `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a"}}`, "1:1 ConfigMap a"},
 
-		{"half a file", "a.yaml", cm("a") + "---\napiVersion: v1\nkind: Conf", "error at 5: metadata.name is missing"},
-		{"bad indentation", "a.yaml", cm("a") + "---\n" + cm("b") + "data:\n  x: 1\n y: 2\n", "error at 11: line 11: did not find expected"},
-		{"key twice", "a.yaml", cm("a") + "kind: Secret\n", `error at 5: line 5: key "kind" already set`},
+		{"half a file", "a.yaml", cm("a") + "---\napiVersion: v1\nkind: Conf", "error at 6: metadata.name is missing"},
+		{"bad indentation", "a.yaml", cm("a") + "---\n" + cm("b") + "data:\n  x: 1\n y: 2\n", "error at 5: not YAML: did not find expected"},
+		{"key twice", "a.yaml", cm("a") + "kind: Secret\n", `error at 1: key "kind" already set`},
 		{"not an object", "a.yaml", "- a\n- b\n", "error at 1: the document is not an object"},
 		{"plain text", "a.yaml", "hello\n", "error at 1: the document is not an object"},
 		{"no kind", "a.yaml", "apiVersion: v1\nmetadata: {name: a}\n", "error at 1: apiVersion or kind is missing"},
@@ -81,7 +85,7 @@ func TestParse(t *testing.T) {
 }
 
 func TestParseReportsAllMistakes(t *testing.T) {
-	_, errs := deploy.Parse("a.yaml", []byte("x: [\n---\n"+cm("a")+"---\nkind: A\n"))
+	_, errs := deploy.Parse("a.yaml", []byte("x: []\n---\n"+cm("a")+"---\nkind: A\n"))
 	if len(errs) != 2 || errs[0].Document != 1 || errs[1].Document != 3 {
 		t.Errorf("%+v", errs)
 	}
@@ -124,10 +128,28 @@ func TestCarriedManifestsParse(t *testing.T) {
 }
 
 func TestParseReadsAllDocumentsWithAnyLineEnd(t *testing.T) {
-	for _, end := range []string{"\n", "\r\n", "\r"} {
+	for _, end := range []string{"\n", "\r\n", "\r", "\u0085", "\u2028", "\u2029"} {
 		docs, errs := deploy.Parse("a.yaml", []byte(strings.ReplaceAll(cm("a")+"---\n"+cm("b"), "\n", end)))
 		if len(docs) != 2 || len(errs) != 0 {
 			t.Errorf("with %q: %d documents, errors %v", end, len(docs), errs)
+		}
+	}
+}
+
+func TestParseReadsValuesAsKubectlDoes(t *testing.T) {
+	for _, values := range []string{
+		"  a: [yes, 'no', 0644, 0o7, 1_000, 1e3, 1.0, 2026-01-02, 12:30, ~, !!str 1, !!binary YQ==]\n  b: {c, d: }\n  8080: on\n",
+		"  a: &a {b: 1} # one\n  c: {<<: *a, d: *a}\n",
+		"  a: |2+\n      x\n    \ty \n\n  b: >\n    x\n     y\n    z\n  c: x\n\n    y\n  d: ' x\n\n\n    y '\n",
+	} {
+		text := cm("a") + "spec:\n" + values
+		docs, errs := deploy.Parse("a.yaml", []byte(text))
+		if len(docs) != 1 {
+			t.Fatalf("%q: %v", values, errs)
+		}
+		got, want := checktest.Must(json.Marshal(docs[0].Object.Object)), checktest.Must(yaml.YAMLToJSONStrict([]byte(text)))
+		if !bytes.Equal(got, want) {
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/internal/contract/appcert"
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 const (
@@ -107,8 +108,7 @@ func ParseIntermediate(data map[string][]byte, now time.Time) (*Authority, error
 // KeyPair returns a TLS Secret's certificates and key without byte order marks. Windows tools begin files with one, and
 // the PEM decoder then skips the block that follows.
 func KeyPair(data map[string][]byte) (certPEM, keyPEM []byte) {
-	mark := []byte("\uFEFF")
-	return bytes.ReplaceAll(data[corev1.TLSCertKey], mark, nil), bytes.ReplaceAll(data[corev1.TLSPrivateKeyKey], mark, nil)
+	return plaintext.Decode(data[corev1.TLSCertKey]), plaintext.Decode(data[corev1.TLSPrivateKeyKey])
 }
 
 // Issue returns the data of a TLS Secret with a new key and certificate.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/source/redact"
+	"github.com/atollhq/atoll/internal/plaintext"
 )
 
 // The keys of a Receiver's Secret.
@@ -75,7 +76,7 @@ func NewDestination(spec *api.ReceiverSpec, secret map[string][]byte, hubURL str
 		}
 	}
 	// Values come from files, to which editors add a newline or a byte order mark.
-	value := func(key string) string { return strings.TrimSpace(strings.TrimPrefix(string(secret[key]), "\ufeff")) }
+	value := func(key string) string { return strings.TrimSpace(string(plaintext.Decode(secret[key]))) }
 	d := &Destination{hubURL: hubURL, textOnly: spec.Webhook != nil && spec.Webhook.Format == api.WebhookFormatText}
 	d.alertmanager = spec.Alertmanager != nil
 	if err := d.setURL(SpecURL(spec), value(keyURL)); err != nil {

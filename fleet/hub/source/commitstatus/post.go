@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -34,7 +35,7 @@ type client struct {
 // newClient reads only the keys that a pull reads. Whoever edits a Source chooses the Secret and the URL, and must not
 // get a webhook's or a Receiver's `token` that way.
 func newClient(secret map[string][]byte) (*client, error) {
-	token := strings.TrimSpace(strings.TrimPrefix(string(secret["password"]), "\ufeff"))
+	token := strings.TrimSpace(string(plaintext.Decode(secret["password"])))
 	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return nil, remedy.Wrap(errors.New("the key password is missing, or is not one word of ASCII"), "store an API token under that key")
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/mqtt"
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -57,8 +58,8 @@ func (f BrokerFlags) read() (settings.Broker, error) {
 		if err != nil {
 			return b, fmt.Errorf("read --mqtt-password-file: %w", err)
 		}
-		b.Login.Password = strings.TrimRight(strings.TrimPrefix(string(data), "\uFEFF"), "\r\n")
-		if b.Login.Password == "" || strings.ContainsAny(b.Login.Password, "\r\n\x00") {
+		b.Login.Password = strings.TrimRight(string(plaintext.Decode(data)), "\n")
+		if b.Login.Password == "" || strings.ContainsAny(b.Login.Password, "\n\x00") {
 			return b, remedy.Wrap(errors.New("--mqtt-password-file is not one line of text"), "write only the password into the file, in UTF-8")
 		}
 	}

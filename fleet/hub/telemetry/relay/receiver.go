@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/source/redact"
 	"github.com/atollhq/atoll/internal/contract/telemetry"
+	"github.com/atollhq/atoll/internal/plaintext"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -61,8 +62,7 @@ func (r *Receiver) readHeaders() error {
 			return fmt.Errorf("read --%s-headers-file: %w", r.signal, err)
 		}
 	}
-	text := strings.NewReplacer("\uFEFF", "", "\r\n", "\n", "\r", "\n").Replace(string(data))
-	for i, line := range strings.Split(text, "\n") {
+	for i, line := range strings.Split(string(plaintext.Decode(data)), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}

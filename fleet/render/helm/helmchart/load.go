@@ -65,7 +65,7 @@ func ReadDir(files fs.FS, dir string, skip ...string) ([]wire.ChartFile, error) 
 			return nil
 		}
 		data, err := readFile(root, name)
-		all = append(all, File(name, bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))))
+		all = append(all, File(name, bytes.TrimPrefix(data, []byte("\ufeff")))) // as Helm does, for data too
 		return err
 	})
 	return all, err
