@@ -52,7 +52,7 @@ require (
 	github.com/gobwas/ws v1.4.0 // indirect
 	github.com/google/gnostic-models v0.7.1 // indirect
 	github.com/google/go-cmp v0.7.0 // indirect
-	github.com/google/nftables v0.3.0 // indirect
+	github.com/google/nftables v0.4.0 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/gorilla/securecookie v1.1.2 // indirect
 	github.com/hashicorp/yamux v0.1.2 // indirect
@@ -132,9 +132,9 @@ replace (
 	golang.org/x/oauth2 => golang.org/x/oauth2 v0.38.0
 	golang.org/x/sync => golang.org/x/sync v0.25.0
 	golang.org/x/text => golang.org/x/text v0.45.0
-	k8s.io/api => k8s.io/api v0.37.3
-	k8s.io/apimachinery => k8s.io/apimachinery v0.37.3
-	k8s.io/apiserver => k8s.io/apiserver v0.37.3
-	k8s.io/client-go => k8s.io/client-go v0.37.3
-	k8s.io/component-base => k8s.io/component-base v0.37.3
+	k8s.io/api => k8s.io/api v0.37.4
+	k8s.io/apimachinery => k8s.io/apimachinery v0.37.4
+	k8s.io/apiserver => k8s.io/apiserver v0.37.4
+	k8s.io/client-go => k8s.io/client-go v0.37.4
+	k8s.io/component-base => k8s.io/component-base v0.37.4
 )

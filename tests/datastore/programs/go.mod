@@ -151,6 +151,6 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-replace k8s.io/apimachinery => k8s.io/apimachinery v0.37.3
+replace k8s.io/apimachinery => k8s.io/apimachinery v0.37.4
 
-replace k8s.io/client-go => k8s.io/client-go v0.37.3
+replace k8s.io/client-go => k8s.io/client-go v0.37.4
