@@ -249,7 +249,7 @@ func (p *page) state(want string) {
 func (p *page) press(step, reason string) time.Time {
 	p.t.Helper()
 	p.click(`[data-step="` + step + `"]`)
-	p.must(p.Run(chromedp.SendKeys("#reason", reason, chromedp.ByQuery)))
+	p.must(p.Run(chromedp.SendKeys(chromedp.CSS("#reason"), reason)))
 	pressed := time.Now()
 	p.click(`dialog button[type=submit]`)
 	p.await(`!document.querySelector("dialog") && document.querySelector("main").textContent.includes("` + reason + `")`)

@@ -78,7 +78,7 @@ func (o operations) shots(name string) {
 func (o operations) confirm(button, reason string) {
 	o.t.Helper()
 	o.click(button)
-	o.must(o.Run(chromedp.SendKeys("#reason", reason, chromedp.ByQuery)))
+	o.must(o.Run(chromedp.SendKeys(chromedp.CSS("#reason"), reason)))
 	o.click(`dialog button[type=submit]`)
 	o.await(`!document.querySelector("dialog")`)
 }
@@ -131,7 +131,7 @@ func (o operations) raiseAndAcknowledgeAlarms() {
 	o.Expect("400")
 	o.visit("/ui/alerts?q=region+in+(south", says(".error", "read the selector"))
 	o.visit("/ui/alerts", shown+" === 3")
-	o.must(o.Run(chromedp.SendKeys("#filter", "fridge south", chromedp.ByQuery)))
+	o.must(o.Run(chromedp.SendKeys(chromedp.CSS("#filter"), "fridge south")))
 	o.await(shown + " === 1")
 	o.confirm("[data-ack]", "the <b>door</b> was open")
 	o.await(says(".acknowledgement", "Acknowledged by ann") + " && " + says(".acknowledgement", "<b>door</b>"))
@@ -152,10 +152,10 @@ func (o operations) viewAsOperatorOfTheSouth() {
 	defer p.Close()
 	p.signIn(o.hub.atoll("fleet", "user", "create", "bob", "--role", "operator", "--sites", "region=south"))
 	p.await(says(".pages .alert-count", "2") + " && " + says(".news", "failing at 2 sites"))
-	p.must(p.Run(chromedp.Click(".more-button", chromedp.ByQuery)))
+	p.must(p.Run(chromedp.Click(chromedp.CSS(".more-button"))))
 	p.await(`document.querySelector("[data-page=audit]").checkVisibility() && !document.querySelector("[data-page=regions]")`)
 	p.shot("operations-menu-phone")
-	p.must(p.Run(chromedp.Click("[data-page=runs]", chromedp.ByQuery)))
+	p.must(p.Run(chromedp.Click(chromedp.CSS("[data-page=runs]"))))
 	p.click("tbody a")
 	p.await(says(".failed-sites", "2 sites") + ` && document.querySelector("[data-step=resume]").disabled && !document.body.textContent.includes("north")`)
 }

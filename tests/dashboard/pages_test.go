@@ -115,7 +115,7 @@ func TestPages(t *testing.T) {
 		p.await(says(".diff", dashboardtest.Markup))
 		p.shot("rollout-light")
 		p.click(`[data-step="undo"]`)
-		p.must(p.Run(chromedp.SendKeys("#reason", "or rather not", chromedp.ByQuery)))
+		p.must(p.Run(chromedp.SendKeys(chromedp.CSS("#reason"), "or rather not")))
 		p.click(`dialog button[type=button]`) // Cancel: below, the hub was not asked for it
 		p.await(`!document.querySelector("dialog")`)
 		for _, step := range []struct{ name, state string }{
@@ -126,7 +126,7 @@ func TestPages(t *testing.T) {
 			p.await(`document.querySelector("dialog[open]")`)
 			p.click(`dialog button[type=submit]`)
 			p.await(`document.querySelector("dialog [role=alert]")`) // not without a reason
-			p.must(p.Run(chromedp.SendKeys("#reason", "because of <b>"+step.name+"</b>", chromedp.ByQuery)))
+			p.must(p.Run(chromedp.SendKeys(chromedp.CSS("#reason"), "because of <b>"+step.name+"</b>")))
 			if step.name == dashboard.StepUndo {
 				p.shot("rollout-undo")
 			}
@@ -150,7 +150,7 @@ func TestPages(t *testing.T) {
 		p.click(`[data-pod="ledger-0"]`)
 		p.await(`document.querySelector(".log").textContent.split("\n").length > 12 && document.querySelector(".log").textContent.includes("` + dashboardtest.Markup + `")`)
 		p.shot("site-log")
-		p.must(p.Run(chromedp.SendKeys(".logs input", "Receipt 40003", chromedp.ByQuery)))
+		p.must(p.Run(chromedp.SendKeys(chromedp.CSS(".logs input"), "Receipt 40003")))
 		p.await(says(".log", "receipt 40003") + ` && !document.querySelector(".log").textContent.includes("\n")`)
 		p.click(`[data-act="close-log"]`)
 		p.await(`!document.querySelector(".log")`)
@@ -174,7 +174,7 @@ func TestPages(t *testing.T) {
 		p.click(`[data-act="more"]`)
 		p.await(`document.querySelectorAll("tbody tr").length === 400`)
 		p.click(`[data-version="1"]`)
-		p.must(p.Run(chromedp.SendKeys("#filter", "Store-0042", chromedp.ByQuery)))
+		p.must(p.Run(chromedp.SendKeys(chromedp.CSS("#filter"), "Store-0042")))
 		p.await(`document.querySelectorAll("tbody tr").length === 10 && ` + says("tbody", "store-00429"))
 		p.must(p.Run(chromedp.KeyEvent("x")))
 		p.await(says("main", "No site matches"))
@@ -256,7 +256,7 @@ func TestLive(t *testing.T) {
 	hub.Fleet.Remove("aaa-new")
 	p.await(`document.querySelector("#shown").textContent === "300 sites"`)
 	// A box dies while the page of its site is open.
-	p.must(p.Run(chromedp.SendKeys("#filter", well()+kb.Enter, chromedp.ByQuery)))
+	p.must(p.Run(chromedp.SendKeys(chromedp.CSS("#filter"), well()+kb.Enter)))
 	p.await(says("[aria-label=Nodes]", "3 of 3 up"))
 	p.await(says("[aria-label=Volumes]", "box-c current") + " && " + says("[aria-label=Volumes]", "12 min ago"))
 	hub.KillBox(well())
@@ -332,7 +332,7 @@ func TestUndoTarget(t *testing.T) {
 			t.Errorf("with %q approved before, %q is chosen", previous, chosen)
 		}
 		if previous == "" { // nothing is undone until a person has chosen
-			p.must(p.Run(chromedp.SendKeys("#reason", "prices", chromedp.ByQuery)))
+			p.must(p.Run(chromedp.SendKeys(chromedp.CSS("#reason"), "prices")))
 			p.click(`dialog button[type=submit]`)
 			p.await(`document.querySelector("dialog [role=alert]").textContent.includes("Choose the release")`)
 		}

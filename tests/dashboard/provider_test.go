@@ -141,5 +141,5 @@ func (p *provider) CreateAccessAndRefreshTokens(ctx context.Context, request op.
 func (p *page) enterPassword(user string) {
 	p.t.Helper()
 	p.await(`document.querySelector("#username")`)
-	p.must(p.Run(chromedp.SendKeys("#username", user, chromedp.ByQuery), chromedp.SendKeys("#password", password+"\r", chromedp.ByQuery)))
+	p.must(p.Run(chromedp.SendKeys(chromedp.CSS("#username"), user), chromedp.SendKeys(chromedp.CSS("#password"), password+"\r")))
 }

@@ -62,7 +62,7 @@ func TestSorting(t *testing.T) {
 
 	// The Fleet page shows 200 rows, and sorts all 1,000.
 	p.visit("/ui/?view=table", drawn)
-	p.must(p.Run(chromedp.Click("th .sort", chromedp.ByQuery)))
+	p.must(p.Run(chromedp.Click(chromedp.CSS("th .sort"))))
 	p.await(sortedBy("Site", "ascending") + " && " + names + `.startsWith("store-00000,store-00001,")`)
 	p.must(p.Run(chromedp.KeyEvent(kb.Enter)))
 	p.await(sortedBy("Site", "descending") + " && " + names + `.startsWith("store-00999,store-00998,")`)

@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/big"
@@ -21,10 +22,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
 	cdplog "github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/network"
-	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 )
@@ -84,12 +85,34 @@ func Open(ctx context.Context, width, height int) (*Browser, error) {
 	allocator, stopAll := chromedp.NewExecAllocator(ctx, options...)
 	tab, stop := chromedp.NewContext(allocator, chromedp.WithErrorf(func(string, ...any) {})) // of events that this chromedp is too old to know
 	b := &Browser{ctx: tab, hosts: map[string]int{}, known: []string{networkChanged}, cancel: func() { stop(); stopAll() }}
-	chromedp.ListenTarget(tab, b.event)
-	if err := chromedp.Run(tab, network.Enable(), cdplog.Enable(), runtime.Enable(), b.size(width, height)); err != nil {
+	if err := b.start(b.size(width, height)); err != nil {
 		b.cancel()
 		return nil, fmt.Errorf("start chromium: %w", err)
 	}
 	return b, nil
+}
+
+// start opens the tab. It sets no deadline, because the tab ends with the context of its first call.
+func (b *Browser) start(first chromedp.Action[chromedp.Void]) error {
+	if err := chromedp.Listen(b.ctx, b.event); err != nil {
+		return err
+	}
+	return b.Run(first)
+}
+
+// command makes a step of a command of the protocol.
+func command[P any](c cdp.Command[P, cdp.Empty], params P) chromedp.Action[chromedp.Void] {
+	return func(ctx context.Context, t *chromedp.Target) (chromedp.Void, error) {
+		_, err := cdp.Call(ctx, t, c, params)
+		return chromedp.Void{}, err
+	}
+}
+
+// result does a step that has a value.
+func result[T any](b *Browser, action chromedp.Action[T]) (T, error) {
+	ctx, cancel := context.WithTimeout(b.ctx, within)
+	defer cancel()
+	return chromedp.Run(ctx, action)
 }
 
 // networkChanged is what Chromium says when an interface of this machine comes or goes, as the lab's do; pages ask again by themselves.
@@ -98,12 +121,13 @@ const networkChanged = "ERR_NETWORK_CHANGED"
 // Close ends the browser.
 func (b *Browser) Close() { b.cancel() }
 
-func (b *Browser) size(width, height int) chromedp.Action {
+func (b *Browser) size(width, height int) chromedp.Action[chromedp.Void] {
 	scale := 1.0
 	if width < 600 {
 		scale = 2
 	}
-	return emulation.SetDeviceMetricsOverride(int64(width), int64(height), scale, width < 600)
+	return command(emulation.SetDeviceMetricsOverride,
+		emulation.SetDeviceMetricsOverrideParams{Width: int64(width), Height: int64(height), DeviceScaleFactor: scale, Mobile: width < 600})
 }
 
 // Size makes the window another size; narrower than 600 is a phone.
@@ -115,7 +139,8 @@ func (b *Browser) Dark(dark bool) error {
 	if dark {
 		value = "dark"
 	}
-	return b.Run(emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: value}}))
+	return b.Run(command(emulation.SetEmulatedMedia,
+		emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: value}}}))
 }
 
 func (b *Browser) event(ev any) {
@@ -123,7 +148,7 @@ func (b *Browser) event(ev any) {
 	defer b.mu.Unlock()
 	switch e := ev.(type) {
 	case *runtime.EventConsoleAPICalled:
-		if e.Type == runtime.APITypeError || e.Type == runtime.APITypeWarning {
+		if e.Type == runtime.ConsoleAPICalledTypeError || e.Type == runtime.ConsoleAPICalledTypeWarning {
 			var parts []string
 			for _, a := range e.Args {
 				parts = append(parts, string(a.Value)+a.Description)
@@ -131,9 +156,9 @@ func (b *Browser) event(ev any) {
 			b.bad = append(b.bad, "console: "+strings.Join(parts, " "))
 		}
 	case *runtime.EventExceptionThrown:
-		b.bad = append(b.bad, "exception: "+e.ExceptionDetails.Error())
+		b.bad = append(b.bad, "exception: "+(&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error())
 	case *cdplog.EventEntryAdded:
-		if e.Entry.Level == cdplog.LevelError || e.Entry.Level == cdplog.LevelWarning {
+		if e.Entry.Level == cdplog.EntryLevelError || e.Entry.Level == cdplog.EntryLevelWarning {
 			b.bad = append(b.bad, fmt.Sprintf("%s: %s %s", e.Entry.Source, e.Entry.Text, e.Entry.URL))
 		}
 	case *network.EventRequestWillBeSent:
@@ -182,10 +207,10 @@ func (b *Browser) Hosts() map[string]int {
 const within = 30 * time.Second
 
 // Run does steps.
-func (b *Browser) Run(actions ...chromedp.Action) error {
+func (b *Browser) Run(actions ...chromedp.Action[chromedp.Void]) error {
 	ctx, cancel := context.WithTimeout(b.ctx, within)
 	defer cancel()
-	return chromedp.Run(ctx, actions...)
+	return chromedp.Do(ctx, actions...)
 }
 
 // Go opens an address.
@@ -201,9 +226,13 @@ func (b *Browser) Go(address string) error {
 // Eval evaluates an expression and reads its value into out, which may be nil.
 func (b *Browser) Eval(expression string, out any) error {
 	if out == nil {
-		return b.Run(chromedp.Evaluate(expression, nil))
+		return b.Run(chromedp.Evaluate[chromedp.Void](expression))
 	}
-	return b.Run(chromedp.Evaluate(expression, out, func(p *runtime.EvaluateParams) *runtime.EvaluateParams { return p.WithAwaitPromise(true) }))
+	value, err := result(b, chromedp.Evaluate[[]byte](expression, chromedp.EvalAwaitPromise))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(value, out)
 }
 
 // Await waits until an expression is true.
@@ -252,11 +281,7 @@ func (b *Browser) loadAgain() error {
 
 // Shot writes what is seen to a file.
 func (b *Browser) Shot(file string) error {
-	var data []byte
-	err := b.Run(chromedp.ActionFunc(func(ctx context.Context) (err error) {
-		data, err = page.CaptureScreenshot().WithFormat(page.CaptureScreenshotFormatPng).Do(ctx)
-		return err
-	}))
+	data, err := result(b, chromedp.CaptureScreenshot())
 	if err != nil {
 		return fmt.Errorf("take a screenshot: %w", err)
 	}
@@ -271,5 +296,5 @@ func (b *Browser) SignIn(address, token string) error {
 	if err := b.Await(`document.querySelector("#token")`); err != nil {
 		return err
 	}
-	return b.Run(chromedp.SendKeys("#token", token+"\r", chromedp.ByQuery))
+	return b.Run(chromedp.SendKeys(chromedp.CSS("#token"), token+"\r"))
 }

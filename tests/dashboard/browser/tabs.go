@@ -11,8 +11,7 @@ import (
 func (b *Browser) Tab() (*Browser, error) {
 	ctx, stop := chromedp.NewContext(b.ctx)
 	tab := &Browser{ctx: ctx, hosts: map[string]int{}, known: []string{networkChanged}, cancel: stop}
-	chromedp.ListenTarget(ctx, tab.event)
-	if err := chromedp.Run(ctx, emulation.SetFocusEmulationEnabled(true)); err != nil {
+	if err := tab.start(command(emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true})); err != nil {
 		stop()
 		return nil, fmt.Errorf("open a tab: %w", err)
 	}
