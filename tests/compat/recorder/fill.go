@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -19,7 +20,7 @@ var samples = []any{
 
 // Fill returns v with a value in every exported field that is still zero, at any depth. So a recorder sets only what
 // must be valid. A string gets its field's Go name, a number 7, and a slice or a map one element, with the key "key".
-// Pointers, slices and maps that v has already are filled in place.
+// Pointers, slices and maps that v has already are filled in place. The types of Kubernetes' API stay as they are.
 func Fill[T any](v T) T {
 	fill(reflect.ValueOf(&v).Elem(), "value", nil)
 	return v
@@ -36,6 +37,9 @@ func fill(v reflect.Value, name string, within []reflect.Type) {
 	}
 	switch v.Kind() {
 	case reflect.Struct:
+		if strings.HasPrefix(v.Type().PkgPath(), "k8s.io/api/") {
+			return
+		}
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.Tag.Get("json") != "-" && (f.IsExported() || f.Anonymous && f.Type.Kind() == reflect.Struct) {
 				fill(v.Field(i), f.Name, append(within, v.Type()))
