@@ -70,12 +70,11 @@ func (s *nodeSettings) poll(ctx context.Context) error {
 		if node.Role != "server" {
 			continue
 		}
-		data, _, err := s.cfg.KV.Get(ctx, keyNodeSettings+node.Name)
+		server, err := readFlags(ctx, s.cfg.KV, node.Name)
 		if err != nil {
 			return err
 		}
-		var server serverFlags
-		if data != nil && nodeSettingsFormat.Check("a server's settings", data) == nil && wire.Unmarshal(data, &server) == nil {
+		if server != nil {
 			servers = append(servers, server.Flags)
 		}
 	}
@@ -83,6 +82,16 @@ func (s *nodeSettings) poll(ctx context.Context) error {
 		s.merged.Store(new(nodesettings.Merge(servers)))
 	}
 	return nil
+}
+
+// readFlags returns nil for a record that is missing, damaged or newer.
+func readFlags(ctx context.Context, kv KV, node string) (*serverFlags, error) {
+	data, _, err := kv.Get(ctx, keyNodeSettings+node)
+	var server serverFlags
+	if err != nil || data == nil || nodeSettingsFormat.Check("a server's settings", data) != nil || wire.Unmarshal(data, &server) != nil {
+		return nil, err
+	}
+	return &server, nil
 }
 
 // current returns nil until the settings are known. The address is read now, so that the report which ends a restore

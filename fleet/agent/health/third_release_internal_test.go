@@ -1,7 +1,6 @@
 package health
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/agent/records/recordstest"
@@ -9,12 +8,8 @@ import (
 )
 
 func TestClaimsOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
-	kv := recordstest.NewKV()
-	for key, value := range f.Values("/atoll/fleet/") {
-		_, err := kv.Put(t.Context(), strings.TrimPrefix(key, "/atoll/fleet/"), value, -1)
-		f.Must(err)
-	}
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
+	kv := recordstest.Holding(f.Values("/atoll/fleet/"))
 	history, _, err := readClaimHistory(t.Context(), kv, "db")
 	if err != nil || history.Claims["shop/data-db-0"].Volume == "" {
 		t.Errorf("the history is %+v, %v", history, err)

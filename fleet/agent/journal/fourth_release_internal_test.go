@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/agent/records/recordstest"
@@ -9,12 +8,8 @@ import (
 )
 
 func TestHeadOfTheFourthRelease(t *testing.T) {
-	f := releasedtest.FourthShop(t)
-	kv := recordstest.NewKV()
-	for key, value := range f.Values("/atoll/fleet/") {
-		_, err := kv.Put(t.Context(), strings.TrimPrefix(key, "/atoll/fleet/"), value, -1)
-		f.Must(err)
-	}
+	f := releasedtest.Open(t, "4ed177bf/shop.tar.zst")
+	kv := recordstest.Holding(f.Values("/atoll/fleet/"))
 	var h head
 	f.Must(get(t.Context(), kv, keyHead, &h))
 	if h.Since.IsZero() || h.Verdict.State == "" {

@@ -12,12 +12,8 @@ import (
 
 // Both readers take a record that they cannot decode for an empty one, so only the content shows a break.
 func TestSearchAfterARetryOfTheFifthRelease(t *testing.T) {
-	f := releasedtest.FifthShop(t)
-	kv := recordstest.NewKV()
-	for key, value := range f.Values("/atoll/fleet/") {
-		_, err := kv.Put(t.Context(), strings.TrimPrefix(key, "/atoll/fleet/"), value, -1)
-		f.Must(err)
-	}
+	f := releasedtest.Open(t, "cb6f6711/shop.tar.zst")
+	kv := recordstest.Holding(f.Values("/atoll/fleet/"))
 
 	s, err := load(t.Context(), kv, math.MaxUint64)
 	f.Must(err)

@@ -3,7 +3,6 @@ package releases_test
 import (
 	"encoding/json"
 	"log/slog"
-	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,12 +20,8 @@ import (
 )
 
 func TestRecordsOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
-	ctx, kv := t.Context(), recordstest.NewKV()
-	for key, value := range f.Values("/atoll/fleet/") {
-		_, err := kv.Put(ctx, strings.TrimPrefix(key, "/atoll/fleet/"), value, -1)
-		f.Must(err)
-	}
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
+	ctx, kv := t.Context(), recordstest.Holding(f.Values("/atoll/fleet/"))
 	if hold, err := records.ReadHold(ctx, kv); err != nil || hold == nil || hold.Reason != "stocktaking" {
 		t.Errorf("the hold is %+v, %v", hold, err)
 	}

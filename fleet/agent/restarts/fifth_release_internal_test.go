@@ -9,7 +9,7 @@ import (
 )
 
 func TestBaselineOfTheFifthRelease(t *testing.T) {
-	f := releasedtest.FifthShop(t)
+	f := releasedtest.Open(t, "cb6f6711/shop.tar.zst")
 	const key = "/atoll/fleet/restarts/before/till"
 	kv := recordstest.NewKV()
 	_, err := kv.Put(t.Context(), "restarts/before/till", f.Values(key)[key], -1)

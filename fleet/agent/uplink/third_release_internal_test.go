@@ -1,7 +1,6 @@
 package uplink
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/agent/records/recordstest"
@@ -9,12 +8,8 @@ import (
 )
 
 func TestLinkOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
-	kv := recordstest.NewKV()
-	for key, value := range f.Values("/atoll/fleet/") {
-		_, err := kv.Put(t.Context(), strings.TrimPrefix(key, "/atoll/fleet/"), value, -1)
-		f.Must(err)
-	}
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
+	kv := recordstest.Holding(f.Values("/atoll/fleet/"))
 	if link, err := Read(t.Context(), kv); err != nil || link.Interface == "" {
 		t.Errorf("the link is %+v, %v", link, err)
 	}

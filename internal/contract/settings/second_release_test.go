@@ -9,7 +9,7 @@ import (
 )
 
 func TestDocumentOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	document, err := settings.Decode(f.Read("node/agent/etc/site-settings.json"))
 	f.Must(err)
 	spec := document.Accepted.Spec

@@ -24,7 +24,7 @@ func (kv releasedKV) Get(_ context.Context, key string, _ bool) ([]byte, error) 
 }
 
 func TestBackupsOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	ctx := t.Context()
 	schedule, err := load[scheduleRecord](ctx, releasedKV{values: f.Values("/atoll/backups/")}, scheduleKey, false)
 	f.Must(err)

@@ -8,7 +8,7 @@ import (
 )
 
 func TestAssignmentOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	h := New(Config{File: f.Path("node/agent/containerd/staged-images.json"), Log: slog.New(slog.DiscardHandler)})
 	h.load()
 	if h.assignment == nil || len(h.assignment.Images) != 2 {

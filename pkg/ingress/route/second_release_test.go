@@ -9,7 +9,7 @@ import (
 )
 
 func TestTableOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	table, err := route.Parse(f.Read("node/agent/ingress/routes.json"))
 	f.Must(err)
 	again, err := route.Marshal(table)

@@ -8,7 +8,7 @@ import (
 )
 
 func TestAdditionsOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	sources := loadLastGood(f.Path("node/agent/etc/dns"))
 	if len(sources) != 1 || !strings.Contains(sources[0].Text, "printer.shop.example") {
 		t.Errorf("the last good additions read as %+v", sources)

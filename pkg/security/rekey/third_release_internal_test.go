@@ -8,7 +8,7 @@ import (
 )
 
 func TestRecordOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
 	var r record
 	data := f.Values("/atoll/rekey")["/atoll/rekey"]
 	f.Must(format.Check("the record", data))

@@ -13,7 +13,7 @@ import (
 )
 
 func TestIntermediateOfTheFifthRelease(t *testing.T) {
-	f := releasedtest.FifthShop(t)
+	f := releasedtest.Open(t, "cb6f6711/shop.tar.zst")
 	var secret corev1.Secret
 	f.Must(json.Unmarshal(f.Read("app-ca.json"), &secret))
 	if secret.Name != appcert.CASecret {

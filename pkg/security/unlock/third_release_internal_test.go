@@ -7,7 +7,7 @@ import (
 )
 
 func TestVaultOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
 	v := Vault{DataDir: f.Path("node")}
 	if r, err := v.read(); err != nil || len(r.Recipients) != 1 {
 		t.Errorf("the disk has the recipients %v, %v", r.Recipients, err)

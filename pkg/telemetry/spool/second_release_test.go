@@ -11,7 +11,7 @@ import (
 )
 
 func TestSpoolsOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	oldest := func(stream telemetry.Stream) []byte {
 		dir := "node/agent/telemetry/" + stream.String()
 		var state struct{ ID uint64 }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestRecordsOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
 	var r record
 	f.Must(decode(f.Read("host-update.json"), &r))
 	h := Host{StateFile: f.Path("node/agent/host-update.json")}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestTiedVolumeOfTheFourthRelease(t *testing.T) {
-	values := releasedtest.FourthShop(t).Values(prefix)
+	values := releasedtest.Open(t, "4ed177bf/shop.tar.zst").Values(prefix)
 	c := New(nil, nil, func() {})
 	c.publish(values, 1)
 	view := c.Cached()

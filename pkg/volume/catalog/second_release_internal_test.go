@@ -12,7 +12,7 @@ import (
 
 // A copy counts only if its stamp agrees with the volume's record, so the two formats are read together.
 func TestVolumeOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	c := New(nil, nil, func() {})
 	c.publish(f.Values(prefix), 1)
 	view := c.Cached()

@@ -66,3 +66,14 @@ func (m *KV) List(_ context.Context, prefix string) (keys []string, _ error) {
 func NewKV() *KV {
 	return &KV{Values: map[string][]byte{}, revs: map[string]int64{}, Writes: -1}
 }
+
+// Holding returns a datastore with these keys. It removes the prefix that they have in a site's datastore.
+func Holding(values map[string][]byte) *KV {
+	m := NewKV()
+	for key, value := range values {
+		key = strings.TrimPrefix(key, "/atoll/fleet/")
+		m.rev++
+		m.Values[key], m.revs[key] = value, m.rev
+	}
+	return m
+}

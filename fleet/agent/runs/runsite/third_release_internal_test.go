@@ -9,7 +9,7 @@ import (
 )
 
 func TestRecordOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
 	var rec record
 	for key, data := range f.Values("/atoll/fleet/" + keyRecord) {
 		f.Must(format.Check(key, data))
