@@ -112,7 +112,7 @@ func parseTree(t *testing.T) tree {
 	t.Helper()
 	tr := listTree(t)
 	for _, name := range tr.names {
-		if path.Ext(name) != ".go" {
+		if path.Ext(name) != ".go" || strings.HasPrefix(name, fixturesDir) { // recorders belong to the source of a release
 			continue
 		}
 		syntax, err := parser.ParseFile(tr.fset, filepath.Join(tr.root, name), nil, parser.ParseComments|parser.SkipObjectResolution)
