@@ -14,11 +14,11 @@ import (
 
 // Schema 5 added the retries in a site's terms.
 func TestHubOfTheFifthRelease(t *testing.T) {
-	f := releasedtest.FifthShop(t)
+	f := releasedtest.Open(t, "cb6f6711/shop.tar.zst")
 	ctx, hub := t.Context(), filepath.Join(t.TempDir(), "hub")
 	manifest, err := backup.Restore(ctx, bytes.NewReader(f.Read("hub.backup")), hub, nil)
 	must(t, err)
-	if !strings.HasSuffix(manifest.Program, released.FifthCommit) {
+	if !strings.HasSuffix(manifest.Program, string(released.V05)) {
 		t.Errorf("the backup is from %s", manifest.Program)
 	}
 	store, err := sites.Open(ctx, sites.Config{Path: filepath.Join(hub, "sites.db")})

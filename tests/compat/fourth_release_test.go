@@ -10,7 +10,7 @@ import (
 )
 
 func TestTimelineOfTheFourthRelease(t *testing.T) {
-	store, err := sites.Open(t.Context(), sites.Config{Path: releasedtest.FourthHub(t).SiteDatabase()})
+	store, err := sites.Open(t.Context(), sites.Config{Path: releasedtest.Open(t, "4ed177bf/rollouts.tar.zst").SiteDatabase()})
 	must(t, err)
 	defer func() { must(t, store.Close()) }()
 	events, _, err := store.Events(t.Context(), "canary-00000", sites.EventQuery{Limit: 1000})

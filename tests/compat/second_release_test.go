@@ -15,7 +15,7 @@ import (
 
 // Schema 4 added terms, waits and sealed secrets. The prices wait, because the shop is frozen and on hold.
 func TestHubOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	ctx, hub := t.Context(), filepath.Join(t.TempDir(), "hub")
 	manifest, err := backup.Restore(ctx, bytes.NewReader(f.Read("hub.backup")), hub, nil)
 	must(t, err)

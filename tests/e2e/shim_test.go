@@ -24,7 +24,7 @@ func TestShims(t *testing.T) {
 	tier.Soak(t, 6*time.Minute, tier.FourthRelease)
 	l := newLab(t, lab.Options{})
 	b := &box{site: &site{lab: l, n1: l.Site(1).Node(1)}, app: "shop"}
-	must(t, b.n1.SetBinary(released.FourthBinary(t)))
+	must(t, b.n1.SetBinary(released.V04.Binary(t)))
 	inOrder(t, b, []step[*box]{
 		{"0.4 runs two replicas and a pod with a claim", firstStart},
 		{"0.4 runs pods with exec probes", startProbedPods},

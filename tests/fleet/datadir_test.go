@@ -24,7 +24,7 @@ type movingSite struct {
 // TestMovedDataDirectory copies the data directories of a site that release 0.4 has set up, and then moves them.
 func TestMovedDataDirectory(t *testing.T) {
 	tier.Soak(t, 6*time.Minute, tier.FourthRelease)
-	l := lab.New(t, lab.Options{Binary: releases.FourthBinary(t), Nodes: 2, RestartAfter: time.Second})
+	l := lab.New(t, lab.Options{Binary: releases.V04.Binary(t), Nodes: 2, RestartAfter: time.Second})
 	s := &movingSite{t: t, lab: l, nodes: l.Site(1).Nodes()}
 	server, agent := s.nodes[0], s.nodes[1]
 	ctx, cancel := lab.Within(5*time.Minute, "the site")

@@ -16,7 +16,7 @@ import (
 // settings must come from the encrypted environment file.
 func TestEncryptedInstall(t *testing.T) {
 	tier.Soak(t, 4*time.Minute, tier.TPM, tier.SecondRelease)
-	released := releases.SecondBinary(t)
+	released := releases.V02.Binary(t)
 	installer, err := os.ReadFile("../../scripts/install.sh")
 	noError(t, err)
 	l := lab.New(t, lab.Options{

@@ -111,7 +111,7 @@ func TestHubFailover(t *testing.T) {
 func TestHubBesideAReleasedReplica(t *testing.T) {
 	tier.Soak(t, 2*time.Minute, tier.FirstRelease)
 	server := postgrestest.New(t)
-	r := startReplicas(t, server, [2]string{server.URL("postgres"), server.URL("postgres")}, firstrelease.Binary(t))
+	r := startReplicas(t, server, [2]string{server.URL("postgres"), server.URL("postgres")}, firstrelease.V01.Binary(t))
 	released, newer := r.hubs[0], r.hubs[1]
 	r.work.commit("first", first())
 	r.pushThrough(t, newer)

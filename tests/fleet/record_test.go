@@ -17,7 +17,7 @@ import (
 // TestRecordFixtures has the first release run a hub and a site of one server and one agent, and keeps what they store.
 func TestRecordFixtures(t *testing.T) {
 	tier.Manual(t, "ATOLL_RECORD")
-	old, out := firstrelease.Binary(t), t.TempDir()
+	old, out := firstrelease.V01.Binary(t), t.TempDir()
 	check := func(err error) {
 		t.Helper()
 		noError(t, err)

@@ -31,7 +31,7 @@ func TestRecordThirdRelease(t *testing.T) {
 	tier.Manual(t, "ATOLL_RECORD")
 	saved, out := newHubBackups(t), t.TempDir()
 	s := openShop(t, shopOptions{
-		binary: releases.ThirdBinary(t), oneNode: true, encrypt: "tpm", hubFlags: saved.flags(time.Hour, 1),
+		binary: releases.V03.Binary(t), oneNode: true, encrypt: "tpm", hubFlags: saved.flags(time.Hour, 1),
 		beforeStart: func(n *lab.Node) {
 			noError(t, n.WriteFile("/etc/atoll/config.yaml.d/host.yaml", []byte("host-update-command: /etc/update\n"), 0o600))
 			noError(t, n.WriteFile("/etc/update", []byte("#!/lab/bin/sh\n"), 0o755))
@@ -81,7 +81,7 @@ func TestRecordThirdRelease(t *testing.T) {
 		data, err := os.ReadFile(path)
 		keep(name, data, err)
 	}
-	archive := "../compat/testdata/" + releases.ThirdCommit + "/shop.tar.zst"
+	archive := "../compat/testdata/" + string(releases.V03) + "/shop.tar.zst"
 	pack := exec.CommandContext(t.Context(), "tar", "c", "--numeric-owner", "--sort=name", "-I", "zstd -19", "-f", archive, "-C", out, ".")
 	if text, err := pack.CombinedOutput(); err != nil {
 		t.Errorf("pack the fixtures: %v\n%s", err, text)

@@ -57,7 +57,7 @@ func TestShopRollbackBenchmark(t *testing.T) {
 	var shops sync.WaitGroup
 	shops.Go(func() { t.Run("today", func(t *testing.T) { measureRollbacks(t, "", cases, today) }) })
 	shops.Go(func() {
-		t.Run("released", func(t *testing.T) { measureRollbacks(t, earlier.FifthBinary(t), cases, released) })
+		t.Run("released", func(t *testing.T) { measureRollbacks(t, earlier.V05.Binary(t), cases, released) })
 	})
 	shops.Wait()
 

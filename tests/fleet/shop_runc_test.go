@@ -22,7 +22,7 @@ done`
 func TestShopCountsPodsOnAnOlderRunc(t *testing.T) {
 	tier.Soak(t, 12*time.Minute, tier.FifthRelease)
 	binaries := t.TempDir()
-	options := shopOptions{binary: releases.FifthBinary(t), plainDisks: true, hubFlags: []string{"--binaries=" + binaries}}
+	options := shopOptions{binary: releases.V05.Binary(t), plainDisks: true, hubFlags: []string{"--binaries=" + binaries}}
 	options.beforeStart = func(n *lab.Node) {
 		allowHostUpdates(t, n)
 		noError(t, n.WriteFile("/etc/update", []byte("#!/lab/bin/sh\necho run >>/etc/update-runs\n"), 0o755))

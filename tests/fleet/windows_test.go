@@ -125,7 +125,7 @@ func TestWindowsOnARealSite(t *testing.T) {
 	t.Log("an expired approval has not activated")
 
 	noError(s.t, l.Site(1).HealWAN())
-	noError(s.t, s.node.SetBinary(firstrelease.Binary(t)))
+	noError(s.t, s.node.SetBinary(firstrelease.V01.Binary(t)))
 	noError(s.t, s.node.Restart(ctx))
 	eventually(t, 3*time.Minute, "the first release connects", func() error {
 		if out, err := h.ask("kubectl", "get", "site", reconciledName, "-o", "jsonpath={.status.capability}"); err != nil || (out != "" && out != "0") {

@@ -35,7 +35,7 @@ func TestMemoryReservation(t *testing.T) {
 	s := &ingressSite{shop: &shop{lab: l, site: l.Site(1)}, servers: []*lab.Node{server}, till: agent, roots: x509.NewCertPool()}
 	config, err := server.Configured()
 	must(t, err)
-	must(t, server.SetBinary(released.ThirdBinary(t)))
+	must(t, server.SetBinary(released.V03.Binary(t)))
 	s.start(t, server)
 	s.awaitReady(t, 2*time.Minute, server)
 

@@ -100,7 +100,7 @@ func TestPodAddressesLast(t *testing.T) {
 	n := s.site.Node(1)
 	config, err := n.Configured()
 	must(t, err)
-	current, release := config.Binary, released.Binary(t)
+	current, release := config.Binary, released.V01.Binary(t)
 	must(t, n.SetBinary(release))
 	must(t, l.Up(within(t, 120*time.Second, "the site coming up")))
 	till := till{noIngress: true}.open(t, s.site, n)

@@ -15,7 +15,7 @@ import (
 
 // After an upgrade, the hub must serve the root that tills hold, and must not revoke the site's intermediate.
 func TestCAOfTheFifthRelease(t *testing.T) {
-	f := releasedtest.FifthShop(t)
+	f := releasedtest.Open(t, "cb6f6711/shop.tar.zst")
 	store, err := sites.Open(t.Context(), sites.Config{Path: f.SiteDatabase()})
 	f.Must(err)
 	defer func() { f.Must(store.Close()) }()

@@ -8,7 +8,7 @@ import (
 )
 
 func TestMembersOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
 	rows, err := sites.Open(t.Context(), sites.Config{Path: f.SiteDatabase()})
 	f.Must(err)
 	defer func() { f.Must(rows.Close()) }()

@@ -30,7 +30,7 @@ func newKeys(t *testing.T) *secrets.Keyring {
 }
 
 func TestRecordingOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	path, log := f.SiteDatabase(), slog.New(slog.DiscardHandler)
 	rows, err := sites.Open(t.Context(), sites.Config{Path: path, Log: log})
 	f.Must(err)

@@ -15,7 +15,7 @@ import (
 )
 
 func TestRecordingOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
 	rows, err := sites.Open(t.Context(), sites.Config{Path: f.SiteDatabase()})
 	f.Must(err)
 	defer func() { f.Must(rows.Close()) }()

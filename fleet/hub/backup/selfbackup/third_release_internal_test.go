@@ -8,7 +8,7 @@ import (
 )
 
 func TestDestinationOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
 	var st state
 	data := f.Read("hub-backups/" + stateKey)
 	f.Must(format.Check(stateKey, data))

@@ -8,7 +8,7 @@ import (
 )
 
 func TestInventoryOfTheThirdRelease(t *testing.T) {
-	f := releasedtest.ThirdShop(t)
+	f := releasedtest.Open(t, "806ea0a9/shop.tar.zst")
 	if check := compare(f.Read("inventory"), nil); !strings.Contains(check.Detail, "is missing") {
 		t.Errorf("a backup without its objects: %+v", check)
 	}

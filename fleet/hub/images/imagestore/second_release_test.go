@@ -2,7 +2,6 @@ package imagestore_test
 
 import (
 	"bytes"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -17,9 +16,7 @@ import (
 func TestStoreOfTheSecondRelease(t *testing.T) {
 	const image = "hub.example/shop/db:1"
 	ctx, hub := t.Context(), filepath.Join(t.TempDir(), "hub")
-	archive, err := os.ReadFile(releasedtest.File(t, "images.backup"))
-	must(t, err)
-	_, err = backup.Restore(ctx, bytes.NewReader(archive), hub, nil)
+	_, err := backup.Restore(ctx, bytes.NewReader(releasedtest.Read(t, "882947c5/images.backup")), hub, nil)
 	must(t, err)
 
 	s := newStore(t, imagestore.Config{Dir: filepath.Join(hub, "images"), Roots: roots().Roots})

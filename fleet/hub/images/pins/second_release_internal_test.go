@@ -9,7 +9,7 @@ import (
 )
 
 func TestDigestsOfTheSecondRelease(t *testing.T) {
-	f := releasedtest.Shop(t)
+	f := releasedtest.Open(t, "882947c5/shop.tar.zst")
 	rows, err := sites.Open(t.Context(), sites.Config{Path: f.SiteDatabase()})
 	f.Must(err)
 	defer func() { f.Must(rows.Close()) }()

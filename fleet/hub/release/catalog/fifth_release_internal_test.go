@@ -9,7 +9,7 @@ import (
 )
 
 func TestSiteInputsOfTheFifthRelease(t *testing.T) {
-	f := releasedtest.FifthShop(t)
+	f := releasedtest.Open(t, "cb6f6711/shop.tar.zst")
 	store, err := sites.Open(t.Context(), sites.Config{Path: f.SiteDatabase()})
 	f.Must(err)
 	defer func() { f.Must(store.Close()) }()

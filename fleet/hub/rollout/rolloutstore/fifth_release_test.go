@@ -15,7 +15,7 @@ import (
 
 // The hub works without either record, as it must after an upgrade from 0.4, so their loss would show nowhere else.
 func TestChangeAndDefinitionsOfTheFifthRelease(t *testing.T) {
-	f := releasedtest.FifthHub(t)
+	f := releasedtest.Open(t, "cb6f6711/rollouts.tar.zst")
 	var rollouts map[string]api.Rollout
 	f.Must(json.Unmarshal(f.Read("rollouts.json"), &rollouts))
 	var last api.Rollout
