@@ -69,11 +69,15 @@ var shared running // set by TestMain
 const asWorker = "render-worker"
 
 func TestMain(m *testing.M) {
-	if os.Args[len(os.Args)-1] != asWorker {
+	switch {
+	case os.Args[len(os.Args)-1] == asWorker:
+		if render.Serve(os.Stdin, os.Stdout) != nil {
+			os.Exit(1)
+		}
+	case os.Getenv(envOwnHub) != "":
+		os.Exit(m.Run())
+	default:
 		os.Exit(runTests(m))
-	}
-	if render.Serve(os.Stdin, os.Stdout) != nil {
-		os.Exit(1)
 	}
 }
 
@@ -85,7 +89,7 @@ func runTests(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	ctx, cancel := context.WithCancel(context.Background())
-	ended, err := start(ctx, dir)
+	ended, err := start(ctx, dir, func(*hub.Config) {})
 	if err != nil {
 		cancel()
 		fmt.Fprintln(os.Stderr, err, shared.logs.String())
@@ -109,7 +113,7 @@ func runTests(m *testing.M) int {
 	return code
 }
 
-func start(ctx context.Context, dir string) (<-chan error, error) {
+func start(ctx context.Context, dir string, adjust func(*hub.Config)) (<-chan error, error) {
 	shared.logs = &buffer{}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -129,6 +133,7 @@ func start(ctx context.Context, dir string) (<-chan error, error) {
 			return nil, err
 		}
 	}
+	adjust(&cfg)
 	h, err := hub.New(cfg)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,1 @@
+../../../../../../882947c5/recorders/fleet/hub/internal/ha/hub_recorder_test.go

@@ -1,0 +1,1 @@
+../../../../../../882947c5/recorders/fleet/hub/internal/recovery/hub_recorder_test.go

@@ -1,0 +1,1 @@
+../../../../../../806ea0a9/recorders/fleet/hub/internal/runs/hub_recorder_test.go

@@ -1,0 +1,1 @@
+../../../../fe72cdf/recorders/fleet/postgres/hub_recorder_test.go
