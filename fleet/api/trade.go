@@ -173,6 +173,8 @@ func (s *SiteStatus) Headline(now time.Time) string {
 		return s.Refusal.Text + "; " + s.Refusal.Remedy
 	case s.Ahead() && !t.Troubled() && s.Message == "":
 		return AheadText
+	case s.Outdated() && !t.Troubled() && s.Message == "":
+		return OutdatedText
 	case t == nil, !t.Troubled() && s.Message != "":
 		return s.Message
 	case t.State == wire.CanTrade:

@@ -10,7 +10,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/cli/hubclient"
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/internal/argument"
@@ -86,7 +85,7 @@ func hostRows(sites []api.Site, onlyPending bool) []hostRow {
 		}
 		for _, n := range st.Nodes {
 			row := hostRow{Site: site.Name, Phase: st.Phase, Node: n.Name, Kernel: n.Kernel, Update: st.HostUpdate, Note: hostorder.WhySkipped(&site, true)}
-			if n.Name != "" && !st.Adopted && st.Capability >= wire.CapabilityTrade {
+			if n.Name != "" && !st.Adopted && !st.Outdated() {
 				row.RebootPending, row.OlderRuncPods = &n.RebootPending, n.OlderRuncPods
 			}
 			if n.RebootPending || !onlyPending {

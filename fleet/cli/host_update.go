@@ -100,9 +100,7 @@ func updateHosts(c *cli.Context, s Streams) error {
 		return argument.Wrong(remedy.Wrap(fmt.Errorf("this updates and may reboot every node of %s", prose.Count(len(included), "site")), "add --yes to confirm"))
 	}
 	u, err := h.CreateHostUpdate(c.Context, time.Now().UTC().Format("h-20060102-1504-")+rand.String(4), spec)
-	if apierrors.IsNotFound(err) {
-		return remedy.Wrap(errors.New("the hub is too old for host updates"), "upgrade the hub")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	return showHostUpdate(c, s, h, u)

@@ -28,11 +28,7 @@ const maxLoginKeyBytes = 4 << 10
 func printUserToken(s Streams, made hubapi.MadeUserToken, asKey bool) error {
 	key := loginkey.Key{Hub: made.URL, Token: made.Token, Pin: made.CAPin}
 	result := made.Token
-	switch {
-	case asKey && key.Pin == "":
-		return remedy.Wrap(errors.New("this hub is too old for login keys"),
-			"delete the unused token with `atoll fleet user delete %s`, then upgrade the hub or leave out --login-key", made.ID)
-	case asKey:
+	if asKey {
 		result = key.Text()
 	}
 	fmt.Fprintf(s.Err, "The token of %s is shown only once.\n", made.User)

@@ -33,7 +33,7 @@ func loginByCode(ctx context.Context, s Streams, hub string, ca []byte) (string,
 	switch {
 	case errors.As(err, &x509.UnknownAuthorityError{}):
 		return "", remedy.Instead(err, "pass the hub's CA with --ca-file or --ca-hash")
-	case err != nil && remedy.Of(err) == "": // such as a hub of the first release
+	case err != nil && remedy.Of(err) == "":
 		return "", remedy.Wrap(fmt.Errorf("start single sign-on: %w", err), "give --token or --token-file; an administrator creates one with `atoll fleet user create NAME`")
 	case err != nil:
 		return "", err

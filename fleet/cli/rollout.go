@@ -119,9 +119,6 @@ func rolloutShow(s Streams) *cli.Command {
 		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
 			r, err := h.Rollout(c.Context, name)
-			if err == nil && r.Status.State == api.RolloutSuperseded {
-				r, err = followRollout(c.Context, h, name)
-			}
 			if err != nil {
 				return err
 			}
@@ -201,7 +198,7 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 			fmt.Sprintf("Example:\n\n   atoll fleet rollout %s r-000012 --reason \"checkout pods restart\"", verb),
 		Flags: hubFlags(append(more, cmdline.FleetReason("reason, saved in the rollout and the audit log; required"))...),
 		Action: withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
-			r, all, err := rolloutToSteer(c.Context, s.Err, h, name, verb)
+			r, all, err := rolloutToSteer(c.Context, s.Err, h, name)
 			if err != nil {
 				return err
 			}

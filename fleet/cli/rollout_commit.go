@@ -196,15 +196,10 @@ func withPrefix(prefix string, hashes []string) []string {
 // rolloutsOfRelease names the rollouts that a release has changes in.
 func rolloutsOfRelease(ctx context.Context, h *hubclient.Client, release *api.Release) (names []string, err error) {
 	all, err := h.Rollouts(ctx, hubapi.LabelRelease+"="+release.Name+hubapi.NotEmpty)
-	// Hubs up to 0.4, whose last rollout lists no apps, copy all other owners' rollouts into a team's release.
-	copies := slices.ContainsFunc(all, func(r api.Rollout) bool { return len(r.Spec.Apps) == 0 })
-	team := release.Labels[api.LabelTeam]
 	for i := range all {
-		if of := all[i].Labels[api.LabelTeam]; !copies || of == team {
-			names = append(names, all[i].Name)
-		}
+		names = append(names, all[i].Name)
 	}
-	if err != nil || len(all) > 0 || team != "" {
+	if err != nil || len(all) > 0 || release.Labels[api.LabelTeam] != "" {
 		return names, err
 	}
 	return siteEditOf(ctx, h, release.Name)

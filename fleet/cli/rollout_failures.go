@@ -42,7 +42,7 @@ type siteLog struct {
 	failurelog.Excerpt
 }
 
-// readRolloutDetails only warns of what it cannot read: an older hub has the rollout alone.
+// readRolloutDetails only warns of what it cannot read.
 func readRolloutDetails(ctx context.Context, warnings io.Writer, h *hubclient.Client, r *api.Rollout) rolloutDetails {
 	d := rolloutDetails{Rollout: r}
 	found, err := h.RolloutFailures(ctx, r.Name)
@@ -50,7 +50,7 @@ func readRolloutDetails(ctx context.Context, warnings io.Writer, h *hubclient.Cl
 		d.Images, err = h.RolloutImages(ctx, r.Name)
 	}
 	if err != nil {
-		found.Warnings = append(found.Warnings, fmt.Sprintf("failures and images are not shown (an older hub does not serve them): %v", err))
+		found.Warnings = append(found.Warnings, fmt.Sprintf("failures and images are not shown: %v", err))
 	}
 	printWarnings(warnings, found.Warnings)
 	d.Failures = make([]rolloutFailure, len(found.Groups))

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// A hub of an earlier release has no route for failures.
-func TestRolloutShowAtAnOlderHub(t *testing.T) {
+func TestRolloutShowWithoutItsFailures(t *testing.T) {
 	kubeconfig, _ := rolloutHub(t, map[string]string{"r-000002": "Halted"})
 	for format, want := range map[string]string{"table": "WAVE", "json": `"kind": "Rollout"`} {
 		code, out, errs := call(t, "fleet", "rollout", "show", "r-000002", "-o", format, "--kubeconfig", kubeconfig)

@@ -36,7 +36,7 @@ func rolloutRetry(s Streams) *cli.Command {
 			if len(keys) == 0 {
 				keys = []string{api.RetryAll}
 			}
-			r, _, err := rolloutToSteer(c.Context, s.Err, h, name, "retry")
+			r, _, err := rolloutToSteer(c.Context, s.Err, h, name)
 			if err != nil {
 				return err
 			}

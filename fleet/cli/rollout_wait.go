@@ -59,7 +59,7 @@ func withRolloutWait(s Streams, command *cli.Command) *cli.Command {
 
 func readRollouts(ctx context.Context, h *hubclient.Client, names []string) (all []*api.Rollout, err error) {
 	for _, name := range names {
-		r, err := followRollout(ctx, h, name)
+		r, err := h.Rollout(ctx, name)
 		if err != nil {
 			return nil, err
 		}

@@ -21,12 +21,7 @@ func recipientOf(c *cli.Context) (hubapi.Recipient, error) {
 	if err != nil {
 		return hubapi.Recipient{}, err
 	}
-	team := c.String("team")
-	r, err := h.SecretsRecipient(c.Context, team)
-	if err == nil && team != "" && r.Team != team { // an older hub answers with the platform's key
-		return hubapi.Recipient{}, remedy.Wrap(fmt.Errorf("the hub has no key for team %s", team), "upgrade the hub to 0.4 or later")
-	}
-	return r, err
+	return h.SecretsRecipient(c.Context, c.String("team"))
 }
 
 func secretTeamFlag() cli.Flag {

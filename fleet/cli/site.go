@@ -296,7 +296,7 @@ func siteShow(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			rekey, _ := h.Rekey(c.Context, name) // an older hub has no rekeys, nor has a site that has not enrolled
+			rekey, _ := h.Rekey(c.Context, name) // a site that has not enrolled has no rekeys
 			d := siteDetails{Site: *site, Apps: apps, Rekey: rekey}
 			if len(apps) > 0 {
 				if d.Images, err = h.SiteImages(c.Context, name); err != nil {

@@ -16,6 +16,9 @@ func printHubFindings(w io.Writer, site *api.Site) {
 	if site.Status.Ahead() {
 		fmt.Fprintf(w, "Warning: %s\n", api.AheadText)
 	}
+	if site.Status.Outdated() {
+		fmt.Fprintf(w, "Warning: %s\n", api.OutdatedText)
+	}
 	if text := site.PlainData(); text != "" {
 		fmt.Fprintf(w, "Warning: %s\n", text)
 	}

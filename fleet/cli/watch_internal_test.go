@@ -78,7 +78,6 @@ func TestBar(t *testing.T) {
 func TestPrintStatus(t *testing.T) {
 	for want, st := range map[string]hubapi.Status{
 		"r-2: 0 of 303 sites active": {Total: 304, Newest: "r-2", Targeted: 303, Releases: map[string]sites.Progress{"r-2": {Sites: 6}}},
-		"r-2: 2 of 6 sites active":   {Total: 6, Newest: "r-2", Releases: map[string]sites.Progress{"r-2": {Sites: 6, Active: 2}}}, // an older hub
 		"r-1: Done, held":            {Rollouts: []hubapi.Rollout{{Name: "r-1", State: api.RolloutDone, Message: "held", Hold: true}}},
 		"1 site: 1 connected":        {Total: 1, Sites: map[api.Phase]int{api.PhaseConnected: 1}},
 		"r-2: 1 of 1 site active":    {Total: 1, Newest: "r-2", Targeted: 1, Releases: map[string]sites.Progress{"r-2": {Sites: 1, Active: 1}}},

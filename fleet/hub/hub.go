@@ -408,7 +408,6 @@ func (h *Hub) port() string {
 func (h *Hub) front(api http.Handler) http.Handler {
 	api = nodeapi.Front(siteapi.WholeTables(api, h.sites.CountRemembered))
 	api = teamapi.Front{Gate: h.parts.gate, Objects: h.parts.objects, Next: api}
-	api = hideEmptyRollouts(api)
 	api = auth.AuditWrites(api, h.parts.gate, h.parts.audit.Record)
 	api = h.parts.admission.Wrap(api, h.parts.forward.ToLeader)
 	groups := h.routeGroups(func(w http.ResponseWriter, r *http.Request) {

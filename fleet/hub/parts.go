@@ -250,8 +250,7 @@ func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release
 		Desired:  desired.NewWriter(h.sites, releases, h.log),
 		Rollouts: &rolloutstore.Store{Objects: p.objects, Sites: h.sites, ReleaseExists: releases.Has, Versions: versions},
 		Strict:   strict, Accepted: accepted, Keys: p.pushKeys, CheckBinaries: p.binaries.Check, Leads: p.elector.Leads,
-		CheckReplicas: p.elector.CheckUpgraded,
-		Pins:          images, Fetched: fetched, Audit: p.audit.Record, Log: h.log,
+		Pins: images, Fetched: fetched, Audit: p.audit.Record, Log: h.log,
 	}
 }
 

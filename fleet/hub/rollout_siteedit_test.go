@@ -64,7 +64,7 @@ func TestUndoOfASiteEdit(t *testing.T) {
 
 func TestSiteEditAtASiteThatWaits(t *testing.T) {
 	c := fleetClone(t, "edit-waits-dev")
-	s := openStagingShop(t, "edit-waits", "UTC", false)
+	s := openStagingShop(t, "edit-waits", "UTC")
 	defer func() {
 		s.change(func() { s.hold = nil })
 		c.git("rm", "-qr", ".")

@@ -1,7 +1,6 @@
 package hub_test
 
 import (
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,64 +12,6 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/checktest"
 )
-
-// announce makes the shop say hello as an old or as a current atoll.
-func (s *shop) announce(old bool) {
-	s.t.Helper()
-	s.mu.Lock()
-	s.old = old
-	s.mu.Unlock()
-	checktest.NoError(s.t, s.ask(s.t.Context(), "POST", wire.PathHello, s.hello(), &wire.Welcome{}))
-}
-
-// awaitHeld waits until the shop has been assigned an app, held back or not.
-func (s *shop) awaitHeld(app string, held bool) {
-	s.t.Helper()
-	eventually(s.t, fmt.Sprintf("%s has %s, held back: %v", s.id.Site, app, held), func() string {
-		d, err := s.now()
-		for _, a := range d.Apps {
-			if a.Name == app && strings.HasPrefix(a.Unfit, "the site needs an upgrade") == held {
-				return ""
-			}
-		}
-		return fmt.Sprintf("%+v, %v", d, err)
-	})
-}
-
-func TestAnAppWaitsForTheUpgradeOfASite(t *testing.T) {
-	old, current := joinShop(t, "level-old", "level"), joinShop(t, "level-new", "level")
-	old.announce(true)
-	const targets = "targets: [{sites: level=yes}]\nstrategy: {waves: [{percent: 100}], halt: {failures: 1}}\n"
-	c := fleetClone(t, "lena")
-	c.commit("levels", map[string]string{
-		"level-high/app.yaml": targets + "namespace: level\nnamespaceLabels: {team: tills}\n", "level-high/m.yaml": keptMap("level-high", "one"),
-		"level-low/app.yaml": targets, "level-low/m.yaml": keptMap("level-low", "one"),
-	})
-	out := c.git("push", "hub", "main")
-	if !strings.Contains(out, "app level-high stays as it is on 1 site (level-old): the site needs an upgrade") {
-		t.Errorf("the push does not warn:\n%s", out)
-	}
-	if r := awaitRollout(t, between(out, "Release ", "\n")+"-level-high", api.RolloutDone); r.Status.Totals.Failed > 0 {
-		t.Errorf("the rollout counts a failure: %+v", r.Status)
-	}
-	current.awaitHeld("level-high", false)
-	old.awaitHeld("level-high", true)
-	old.awaitHeld("level-low", false)
-	if got := whyOf(t, "level-old", "level-high").Why; !strings.HasPrefix(got, "the site needs an upgrade") {
-		t.Errorf("why says %q", got)
-	}
-	if st := status(t, "level-old"); !strings.Contains(fmt.Sprint(st["message"]), "needs an upgrade") || st["capability"] != nil {
-		t.Errorf("status of the old site: %v", st)
-	}
-
-	old.announce(false)
-	old.awaitHeld("level-high", false)
-	if got := status(t, "level-old")["capability"]; got != int64(wire.Capability) {
-		t.Errorf("the status has the level %v", got)
-	}
-	old.announce(true)
-	old.awaitHeld("level-high", true)
-}
 
 func TestAPushChecksTheStepFromWhatSitesRun(t *testing.T) {
 	claim := func(size string) map[string]string {

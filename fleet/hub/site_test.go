@@ -39,7 +39,7 @@ type shop struct {
 	bundles map[wire.Digest][]byte
 	sick    map[string]string // app, why
 	failed  error
-	old     bool                              // announces no capability level
+	level   int                               // in the hello
 	amend   func(*wire.Desired, *wire.Report) // called with mu held, before a report is sent
 	poke    func()
 
@@ -70,7 +70,7 @@ func open(t *testing.T, id enrol.Identity, options ...func(*shop)) *shop {
 // openWith adds what the hub may ask of the site.
 func openWith(t *testing.T, id enrol.Identity, more func(*http.ServeMux), options ...func(*shop)) *shop {
 	t.Helper()
-	s := &shop{t: t, id: id, bundles: map[wire.Digest][]byte{}, sick: map[string]string{}, ended: make(chan struct{})}
+	s := &shop{t: t, id: id, level: wire.Capability, bundles: map[wire.Digest][]byte{}, sick: map[string]string{}, ended: make(chan struct{})}
 	for _, set := range options {
 		set(s)
 	}
@@ -131,10 +131,7 @@ func (s *shop) hello() wire.Hello {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := wire.Hello{Site: s.id.Site, Node: "n1", Epoch: 1, Versions: wire.Versions{Atoll: "test", Wire: wire.Version}, Time: time.Now()}
-	h.Versions.Kubernetes = s.kubernetes
-	if !s.old {
-		h.Versions.Capability = wire.Capability
-	}
+	h.Versions.Kubernetes, h.Versions.Capability = s.kubernetes, s.level
 	if s.desired != nil {
 		h.Generation = s.desired.Generation
 	}

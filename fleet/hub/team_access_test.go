@@ -208,12 +208,6 @@ func TestATeamReadsItsOwnObjects(t *testing.T) {
 	if got := f.kube.last()["Impersonate-Group"]; !slices.Equal(got, []string{"atoll:team:loyalty:viewer"}) {
 		t.Errorf("groups at the site: %v", got)
 	}
-	checktest.NoError(t, shared.hub.Sites().Modify(t.Context(), ownSite, func(s *api.Site) (bool, error) {
-		s.Status.Capability = wire.CapabilityTeams - 1
-		return true, nil
-	}))
-	lea.await("/sites/"+ownSite+"/k8s/api", "upgrade the site")
-	lea.await("/ui/api/sites/"+ownSite+"/apps/points", "upgrade the site")
 
 	// A watch brings the team's changes, and ends with the grant.
 	watch := bufio.NewReader(ask(t, lea.token.Token, http.MethodGet, fleetPath+"rollouts?watch=true", nil).Body)

@@ -36,7 +36,7 @@ type stagingShop struct {
 	hold        *wire.Hold
 }
 
-func openStagingShop(t *testing.T, name, zone string, old bool) *stagingShop {
+func openStagingShop(t *testing.T, name, zone string) *stagingShop {
 	t.Helper()
 	object := site(name, map[string]any{"windows": name}, map[string]any{"timeZone": zone})
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), object, metav1.CreateOptions{}); err != nil {
@@ -45,7 +45,7 @@ func openStagingShop(t *testing.T, name, zone string, old bool) *stagingShop {
 	var made hub.MadeToken
 	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
 	s := &stagingShop{shop: open(t, enrolShop(t, "", made.Text)), running: map[string]wire.Digest{}}
-	s.change(func() { s.old, s.amend = old, s.decide })
+	s.change(func() { s.amend = s.decide })
 	return s
 }
 
@@ -64,7 +64,7 @@ func (s *stagingShop) decide(d *wire.Desired, report *wire.Report) {
 	for i, app := range d.Apps {
 		first := s.running[app.Name] == ""
 		decision := activation.Decide(at, activation.Change{Mark: app.Activation, Staged: !s.downloading, First: first})
-		if s.old || s.running[app.Name] == app.Bundle || decision.Activate() {
+		if s.running[app.Name] == app.Bundle || decision.Activate() {
 			s.running[app.Name] = app.Bundle
 			continue
 		}
@@ -131,10 +131,10 @@ func awaitTotals(t *testing.T, name string, want api.SiteCounts) {
 	})
 }
 
-// One window, which is open now in UTC and so closed in Tokyo, from the repository to a current and an older site.
+// One window, which is open now in UTC and so closed in Tokyo, from the repository to two sites.
 func TestWindows(t *testing.T) {
 	c := fleetClone(t, "wilma")
-	current, older := openStagingShop(t, "win-new", "Asia/Tokyo", false), openStagingShop(t, "win-old", "Asia/Tokyo", true)
+	current, other := openStagingShop(t, "win-new", "Asia/Tokyo"), openStagingShop(t, "win-other", "Asia/Tokyo")
 	c.commit("first", map[string]string{
 		"till/app.yaml": "strategy: {atOnce: 1, halt: {failures: 1}, progressDeadline: 20s}\n", "till/config.yaml": waveConfig("version-1"),
 	})
@@ -151,19 +151,18 @@ func TestWindows(t *testing.T) {
 	})
 	current.change(func() { current.downloading = true })
 	out := c.git("push", "hub", "main")
-	for _, want := range []string{"Window night is added", "Freeze typo selects no site", "2 sites: waiting for a window", "1 site: too old to stage"} {
+	for _, want := range []string{"Window night is added", "Freeze typo selects no site", "2 sites: waiting for a window"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the plan lacks %q:\n%s", want, out)
 		}
 	}
 	second := between(out, "Release ", "\n") + "-till"
 	current.awaitWhy("80 % staged, 40 MB to go", "version-1")
-	awaitTotals(t, second, api.SiteCounts{Sites: 2, Staging: 1, Waiting: 1})
+	awaitTotals(t, second, api.SiteCounts{Sites: 2, Staging: 1, Staged: 1})
 	current.change(func() { current.downloading = false })
 	current.awaitWhy("waits for "+from+" local", "version-1")
-	older.awaitWhy("waits for "+from+" local", "version-1")
-	older.never("version-2")
-	awaitTotals(t, second, api.SiteCounts{Sites: 2, Staged: 1, Waiting: 1})
+	other.awaitWhy("waits for "+from+" local", "version-1")
+	awaitTotals(t, second, api.SiteCounts{Sites: 2, Staged: 2})
 	if d, _ := current.now(); d.Schedule.Approval() != 48*time.Hour {
 		t.Errorf("the schedule is %+v", d.Schedule)
 	}
@@ -175,15 +174,15 @@ func TestWindows(t *testing.T) {
 	steer(t, second, map[string]any{"hold": false, "reason": "go on"})
 	current.awaitWhy("freeze stocktaking", "version-1")
 	patchSite(t, "win-new", `{"spec":{"timeZone":"UTC"}}`)
-	patchSite(t, "win-old", `{"spec":{"timeZone":"UTC"}}`)
-	older.awaitWhy("freeze stocktaking", "version-1")
+	patchSite(t, "win-other", `{"spec":{"timeZone":"UTC"}}`)
+	other.awaitWhy("freeze stocktaking", "version-1")
 	awaitTotals(t, second, api.SiteCounts{Sites: 2, Postponed: 2})
 
 	t.Log("A site on hold is shown as such, and does not keep the rollout from ending.")
 	current.change(func() { current.hold = &wire.Hold{Reason: "late opening"} })
 	current.awaitWhy("the site is on hold until somebody runs atoll resume there: late opening", "version-1")
 	checktest.NoError(t, shared.objects.Resource(windowsResource).Delete(t.Context(), "stocktaking", metav1.DeleteOptions{}))
-	older.awaitRunning("version-2")
+	other.awaitRunning("version-2")
 	awaitRollout(t, second, api.RolloutDone)
 	var fleet hub.Status
 	if admin(t, http.MethodGet, "/v1/status", nil, &fleet); fleet.OnHold != 1 || fleet.Staged != 1 || !current.runs("version-1") {
@@ -194,7 +193,7 @@ func TestWindows(t *testing.T) {
 
 	t.Log("Only an administrator overrides, with a reason; an undo waits for no window.")
 	patchSite(t, "win-new", `{"spec":{"timeZone":"Asia/Tokyo"}}`)
-	patchSite(t, "win-old", `{"spec":{"timeZone":"Asia/Tokyo"}}`)
+	patchSite(t, "win-other", `{"spec":{"timeZone":"Asia/Tokyo"}}`)
 	c.commit("third", map[string]string{"till/config.yaml": waveConfig("version-3")})
 	third := c.release() + "-till"
 	current.awaitWhy("waits for "+from+" local", "version-2")
@@ -209,7 +208,7 @@ func TestWindows(t *testing.T) {
 	}
 	steer(t, third, map[string]any{"override": true, "reason": "card payments fail"})
 	current.awaitRunning("version-3")
-	older.awaitRunning("version-3")
+	other.awaitRunning("version-3")
 	log, err := os.ReadFile(filepath.Join(shared.dir, "audit-fleet.log")) // has the overrides of other tests too
 	if !regexp.MustCompile(`rollout\.override.*card payments fail`).Match(log) {
 		t.Errorf("the audit log lacks the override: %v", err)
@@ -217,7 +216,7 @@ func TestWindows(t *testing.T) {
 	r := awaitRollout(t, third, api.RolloutDone)
 	steer(t, third, map[string]any{"override": false, "undo": r.Status.Previous, "reason": "worse"})
 	current.awaitRunning("version-2")
-	older.awaitRunning("version-2")
+	other.awaitRunning("version-2")
 
 	t.Log("Only a push changes a declared window.")
 	err = shared.objects.Resource(windowsResource).Delete(t.Context(), "night", metav1.DeleteOptions{})

@@ -57,58 +57,7 @@ func (w *work) finishBuilds() {
 			o.unchecked = allowed(v.app.Allow.Schema, o)
 			o.previewed, o.fetched = v.helm.siteOnly, v.app.Archive != nil || strings.Contains(o.file, fetch.MountDir)
 		}
-		keeps := slices.ContainsFunc(v.objects, func(o *object) bool { return o.annotation(wire.ResourcePolicyAnnotation) == "keep" })
-		if len(v.hooks) > 0 || v.helm.siteOnly || keeps || len(v.app.NamespaceLabels) > 0 {
-			v.requires = wire.CapabilityLifecycle
-		}
-		if slices.ContainsFunc(v.objects, needsTrafficLevel) {
-			v.requires = max(v.requires, wire.CapabilityTraffic)
-		}
-		if slices.ContainsFunc(v.all(), needsVolumesLevel) {
-			v.requires = max(v.requires, wire.CapabilityVolumes)
-		}
-		if slices.ContainsFunc(v.objects, needsTelemetryLevel) {
-			v.requires = max(v.requires, wire.CapabilityTelemetry)
-		}
-		if slices.ContainsFunc(v.objects, setsAudit) {
-			v.requires = max(v.requires, wire.CapabilitySearch)
-		}
-		if slices.ContainsFunc(v.objects, needsTradeLevel) || slices.ContainsFunc(v.objects, setsVirtualIP) || slices.ContainsFunc(v.objects, setsUPS) {
-			v.requires = max(v.requires, wire.CapabilityTrade)
-		}
-		if slices.ContainsFunc(v.objects, setsUplink) {
-			v.requires = max(v.requires, wire.CapabilityUplink)
-		}
-		if slices.ContainsFunc(v.objects, usesDeviceOptions) || slices.ContainsFunc(v.objects, overflows) || slices.ContainsFunc(v.all(), usesCopies) {
-			v.requires = max(v.requires, wire.CapabilityVerdict)
-		}
-		if slices.ContainsFunc(v.objects, needsDevicesLevel) {
-			v.requires = max(v.requires, wire.CapabilityDevices)
-		}
-		if slices.ContainsFunc(v.objects, listsCharacterDevices) {
-			v.requires = max(v.requires, wire.CapabilityCharacterDevices)
-		}
-		if slices.ContainsFunc(v.all(), usesCertificates) {
-			v.requires = max(v.requires, wire.CapabilityCertificates)
-		}
-		if slices.ContainsFunc(v.objects, needsVerdictLevel) {
-			v.requires = max(v.requires, wire.CapabilityVerdict)
-		}
-		if v.app.Team != nil || v.app.GuardOf != nil {
-			v.requires = max(v.requires, wire.CapabilityTeams)
-		}
-		if v.app.Team != nil && v.app.Strategy.Hold { // older sites refuse that from a team
-			v.requires = max(v.requires, wire.CapabilitySearch)
-		}
-		if slices.ContainsFunc(v.objects, setsProfile) {
-			v.requires = max(v.requires, wire.CapabilitySearch)
-		}
-		if slices.ContainsFunc(v.objects, limitsTradeCheck) || slices.ContainsFunc(v.objects, setsIngress) {
-			v.requires = max(v.requires, wire.CapabilityQuickChecks)
-		}
-		if v.helm.atSite && v.helm.durationFuncs {
-			v.requires = max(v.requires, wire.CapabilityDurationFuncs)
-		}
+		v.requires = max(v.requires, v.neededLevel(usesCopies))
 		w.checkMetricRules(v)
 		for _, f := range v.warnings {
 			w.warnOf(w.forSource(v, f))

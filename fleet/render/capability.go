@@ -19,15 +19,8 @@ func (w *work) holdBack(s *place) {
 	for _, a := range s.apps {
 		if level := a.requires(); level > *s.level {
 			cause[a.v.app.Name] = a.v.app.Name
-			reason := ""
-			if level == wire.CapabilityStaging {
-				reason = " to fetch images from the hub"
-			}
-			if level == wire.CapabilityVolumes {
-				reason = " for replicated volumes or backups"
-			}
-			a.refuse(fmt.Sprintf("the site needs an upgrade (the app needs capability level %d%s, the site has %d)",
-				level, reason, *s.level), byPlatform(a.v.app.Team, upgradeRemedy))
+			a.refuse(fmt.Sprintf("the site needs an upgrade (the app needs capability level %d, the site has %d)", level, *s.level),
+				byPlatform(a.v.app.Team, upgradeRemedy))
 		}
 	}
 	holdDependents(s, cause)

@@ -37,7 +37,7 @@ func (w *work) newCommit(stage check.Stage) *check.Commit {
 func (view commitView) ofSite(s *place, withApps bool) *check.Site {
 	site := &check.Site{
 		Name: s.name, File: s.file, Line: s.line, Declared: s.declared, Authored: view.w.authors(s),
-		Labels: s.labels, Cohorts: s.cohorts, TimeZone: s.timeZone, Level: s.level, Adopted: s.adopted, Nodes: s.nodes,
+		Labels: s.labels, Cohorts: s.cohorts, TimeZone: s.timeZone, Adopted: s.adopted, Nodes: s.nodes,
 	}
 	for _, size := range s.nodeSizes {
 		site.NodeSizes = append(site.NodeSizes, check.NodeSize(size))
@@ -101,7 +101,7 @@ func (c *comparison) view() *check.Step {
 			return nil
 		},
 		KeepsRemoved: func(m wire.Manifest, guards wire.Guards) bool {
-			return removalOf(&object{data: m}, guards, false, false).Held != ""
+			return removalOf(&object{data: m}, guards, false).Held != ""
 		},
 	}
 }

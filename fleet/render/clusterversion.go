@@ -6,20 +6,14 @@ import (
 	"github.com/atollhq/atoll/pkg/version"
 )
 
-// clusterVersion is a variant's ClusterVersion, with its variables still open.
-type clusterVersion struct {
-	target   skew.Target
-	declared map[string]wire.Variable
-}
-
 func (w *work) findClusterVersions(sites []Site) {
 	for _, v := range w.variants {
 		for _, o := range v.objects {
 			if target, ok := skew.TargetOf(o.data); ok {
 				w.warnOfEarlyConfirmation(v, o, skew.MinorOf(target.Kubernetes), sites)
-				v.upgrade = &clusterVersion{target, map[string]wire.Variable{}}
+				v.upgrade = skew.Upgrade{Target: target, Declared: map[string]wire.Variable{}}
 				for name, d := range w.declared(v.app) {
-					v.upgrade.declared[name] = d.Variable
+					v.upgrade.Declared[name] = d.Variable
 				}
 			}
 		}
@@ -29,11 +23,7 @@ func (w *work) findClusterVersions(sites []Site) {
 // holdSkippingUpgrade keeps from a site a ClusterVersion that is more than one Kubernetes minor version away.
 func holdSkippingUpgrade(s *place) {
 	for _, a := range s.apps {
-		u := a.v.upgrade
-		if u == nil || a.unfit != nil {
-			continue
-		}
-		if why, remedy := u.target.Fill(u.declared, a.values).Hold(s.runs); why != "" {
+		if why, remedy := a.v.upgrade.Hold(s.runs, a.values); why != "" && a.unfit == nil {
 			a.refuse(why, remedy)
 			holdDependents(s, map[string]string{a.v.app.Name: a.v.app.Name})
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/fleet/render/repo"
@@ -34,7 +35,7 @@ type variant struct {
 	inUse         bool          // by a site
 	greedy        bool          // it needs more memory or time than it may have
 
-	upgrade *clusterVersion // nil without a ClusterVersion
+	upgrade skew.Upgrade
 
 	chartVariables []string        // that the app's Helm values use
 	values         manifest.Values // those of them that the chart is given; nil if it sees ${name} for all

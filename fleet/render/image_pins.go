@@ -172,10 +172,6 @@ func (w *work) imageRequests() (requests []pinning.Request, index map[appImage]i
 	index = map[appImage]int{}
 	for _, set := range w.imageSets {
 		app := set.v.app
-		// An older site ignores the digests for a chart that it renders, and would restart the pods at its upgrade.
-		ignored := set.v.helm.atSite && slices.ContainsFunc(set.sites, func(s *place) bool {
-			return s.level != nil && *s.level < wire.CapabilityStaging
-		})
 		for i, use := range set.uses {
 			key := appImage{app.Name, set.references[i]}
 			if key.reference == "" {
@@ -190,9 +186,6 @@ func (w *work) imageRequests() (requests []pinning.Request, index map[appImage]i
 			r := &requests[index[key]]
 			r.Preloaded, r.Idle = r.Preloaded && use.PullPolicy == "Never", r.Idle && use.Idle
 			r.Unused = r.Unused && len(set.sites) == 0
-			if ignored {
-				r.CannotPin = "sites render this chart, and some of them need an upgrade"
-			}
 		}
 	}
 	return requests, index

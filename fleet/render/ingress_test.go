@@ -30,23 +30,19 @@ func TestBuiltInIngressController(t *testing.T) {
 		level          int
 		want           string
 	}{
-		"no class":                     {ingress("", ""), nothing, current, "!warning"},
-		"the class of K3s":             {ingress("traefik", "traefik.ingress.kubernetes.io/router.entrypoints: web"), nothing, current, "!warning"},
-		"unsupported annotation":       {ingress("atoll", "nginx.ingress.kubernetes.io/limit-rps: '5'"), nothing, current, "limit-rps is not supported and has no effect"},
-		"unsupported restriction":      {ingress("nginx", auth), nothing, current, "so the Ingress is not served"},
-		"another controller's":         {ingress("nginx", auth), nginx, current, "!warning"},
-		"a value from a variable":      {ingress("", "nginx.ingress.kubernetes.io/whitelist-source-range: '${site}'"), nothing, current, "!warning"},
-		"authentication":               {ingress("atoll", login), nothing, current, "!warning"},
-		"nginx's variable in braces":   {ingress("atoll", "nginx.ingress.kubernetes.io/auth-url: 'https://${host}/auth'"), nothing, current, "https://$host/oauth2/auth"},
-		"old site, authentication":     {ingress("atoll", login), nothing, wire.CapabilityCarry, "has no authentication for Ingresses yet"},
-		"client certificates":          {ingress("atoll", mutual), nothing, current, "!warning"},
-		"old site, certificates":       {ingress("atoll", mutual), nothing, wire.CapabilityVerdict, "cannot check client certificates yet"},
-		"half an authentication":       {ingress("", "nginx.ingress.kubernetes.io/auth-secret: '${site}'"), nothing, current, "protects nothing without"},
-		"capital letters":              {ingress("", "NGINX.ingress.kubernetes.io/whitelist-source-range: 10.0.0.0/8"), nothing, current, "is honoured, but"},
-		"port 80 is wanted twice":      {ingress("", ""), balancer, current, "wants port 80 too"},
-		"old site, no class":           {ingress("", ""), nothing, 0, "nothing serves it at sites whose atoll"},
-		"old site with a controller":   {ingress("nginx", ""), nginx, 0, "!warning"},
-		"old site, the built-in class": {ingress("atoll", ""), nothing, 1, "app a stays as it is on 1 site (s): the site needs an upgrade"},
+		"no class":                   {ingress("", ""), nothing, current, "!warning"},
+		"the class of K3s":           {ingress("traefik", "traefik.ingress.kubernetes.io/router.entrypoints: web"), nothing, current, "!warning"},
+		"unsupported annotation":     {ingress("atoll", "nginx.ingress.kubernetes.io/limit-rps: '5'"), nothing, current, "limit-rps is not supported and has no effect"},
+		"unsupported restriction":    {ingress("nginx", auth), nothing, current, "so the Ingress is not served"},
+		"another controller's":       {ingress("nginx", auth), nginx, current, "!warning"},
+		"a value from a variable":    {ingress("", "nginx.ingress.kubernetes.io/whitelist-source-range: '${site}'"), nothing, current, "!warning"},
+		"authentication":             {ingress("atoll", login), nothing, current, "!warning"},
+		"nginx's variable in braces": {ingress("atoll", "nginx.ingress.kubernetes.io/auth-url: 'https://${host}/auth'"), nothing, current, "https://$host/oauth2/auth"},
+		"client certificates":        {ingress("atoll", mutual), nothing, current, "!warning"},
+		"half an authentication":     {ingress("", "nginx.ingress.kubernetes.io/auth-secret: '${site}'"), nothing, current, "protects nothing without"},
+		"capital letters":            {ingress("", "NGINX.ingress.kubernetes.io/whitelist-source-range: 10.0.0.0/8"), nothing, current, "is honoured, but"},
+		"port 80 is wanted twice":    {ingress("", ""), balancer, current, "wants port 80 too"},
+		"old site with a controller": {ingress("nginx", ""), nginx, 0, "!warning"},
 	} {
 		files := repoOf("a/app.yaml", "", "a/m.yaml", row.ingress, "b/app.yaml", "", "b/m.yaml", row.other)
 		expectText(t, name, outcomeOf(files, []render.Site{{Name: "s", Capability: &row.level}}, render.Index{}), row.want, "!refused")

@@ -15,8 +15,8 @@ func (w *work) loadNewest() (err error) {
 		newest = max(newest, s.runs.Newest)
 	}
 	for _, v := range w.variants {
-		if u := v.upgrade; u != nil {
-			t := u.target.Fill(u.declared, nil)
+		if u := v.upgrade; u.Exists() {
+			t := u.Target.Fill(u.Declared, nil)
 			newest = max(newest, cmp.Or(skew.MinorOf(t.Kubernetes), w.kubernetesOf[t.Atoll]))
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
@@ -153,9 +152,9 @@ func TestConflictsDependOnSites(t *testing.T) {
 	o.expect("the platform elsewhere", o.pushFiles(""), "silent")
 	o.expect("the team elsewhere", o.push("a", service), "silent")
 
-	o = newOwners(t, "ports: [8443]", render.Site{Name: "new"}, render.Site{Name: "old", Capability: new(wire.CapabilityTeams)})
+	o = newOwners(t, "ports: [8443]", render.Site{Name: "new"}, render.Site{Name: "k3s", Adopted: true})
 	o.expect("the team, first", o.push("a", service), "silent")
-	o.expect("an older site", o.push("", service), "on 2 sites (new, old)|at 1 site of version 0.4|(old) the first to arrive keeps it")
+	o.expect("an adopted cluster", o.push("", service), "on 2 sites (k3s, new)|in 1 adopted cluster (k3s) the first to arrive keeps it")
 }
 
 func TestNodePortsBetweenTeams(t *testing.T) {

@@ -75,13 +75,12 @@ type Removal struct {
 func makePlan(ctx context.Context, w *work, r *Result, previous Index) Plan {
 	p := Plan{Sites: len(w.sites)}
 	c := &comparison{r: r, previous: previous, changes: map[string]map[[2]wire.Digest]int{}, values: map[string]int{}, decoded: map[wire.Digest]*contents{}, bytes: map[[2]wire.Digest]int64{}}
-	c.older = map[[2]wire.Digest]int{}
 	c.replaced, p.Warnings = checkUpdates(w, c)
 	w.checkStep(c)
 	p.Warnings = slices.Concat(w.valueChecks.limitWarnings(), p.Warnings, c.referenceWarnings(), w.warnings)
 	images := newImageCosts(ctx, w, c)
 	for _, s := range w.sites {
-		total, changed := c.site(s.name, s.level != nil && *s.level < wire.CapabilityVerdict)
+		total, changed := c.site(s.name)
 		total += images.site(s)
 		p.BytesPerSite = max(p.BytesPerSite, total)
 		p.BytesTotal += total
@@ -112,10 +111,9 @@ type comparison struct {
 	replaced map[string][]Removal // by app
 	bytes    map[[2]wire.Digest]int64
 	compared comparedValues
-	older    map[[2]wire.Digest]int // of changes: the sites that guard neither snapshots nor against cascades
 }
 
-func (c *comparison) site(name string, older bool) (bytes int64, changed bool) {
+func (c *comparison) site(name string) (bytes int64, changed bool) {
 	before := c.previous.Sites[name]
 	count := func(app string, from, to wire.Digest) {
 		if c.changes[app] == nil {
@@ -125,9 +123,6 @@ func (c *comparison) site(name string, older bool) (bytes int64, changed bool) {
 		if from != to {
 			changed = true
 			bytes += c.cost(from, to)
-			if older {
-				c.older[[2]wire.Digest{from, to}]++
-			}
 		}
 	}
 	apps, stay := c.r.Sites[name], 0
@@ -253,8 +248,7 @@ func (c *comparison) app(name string) AppPlan {
 				altered[i.String()] = true
 			}
 		}
-		c.removals(deleted, change, sites-c.older[change], false)
-		c.removals(deleted, change, c.older[change], true)
+		c.removals(deleted, change, sites)
 	}
 	p.Values = c.values[name]
 	switch {

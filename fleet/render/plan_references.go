@@ -99,7 +99,7 @@ func (c *comparison) stranded(e configEntry, apps map[string]wire.Digest, reader
 
 func (c *comparison) lostEntries(step [2]wire.Digest) (lost []configEntry) {
 	removals, deleted := map[string]*Removal{}, map[string]bool{}
-	c.removals(removals, step, 1, false)
+	c.removals(removals, step, 1)
 	for _, r := range removals {
 		deleted[r.Object] = r.Held == ""
 	}

@@ -27,23 +27,17 @@ func (c *comparison) snapshotWarnings(app string) (warnings []string) {
 		back, isNew := cmp.Or(before.bundle, after.bundle).Guards, step[0] == ""
 		for _, o := range after.snapshots() {
 			i := o.id()
-			lost := "going back may delete " + i.String()
 			switch {
 			case before.objects[i] != nil:
-			case before.hooks[i] && after.hooks[i] && i.Name != "" && removalOf(o, after.bundle.Guards, false, false).Held != "":
+			case before.hooks[i] && after.hooks[i] && i.Name != "" && removalOf(o, after.bundle.Guards, false).Held != "":
 				sites[risk{"the hook " + i.String() + " is not taken again",
-					"the existing snapshot is kept; put the version into its name"}] += all - c.older[step]
-			case removalOf(o, back, isNew, false).Held == "":
-				sites[risk{lost, "guards.allowDelete covers it; name only old snapshots there, as " + i.Kind + "/NAME"}] += all
-				continue
-			}
-			if before.objects[i] == nil && removalOf(o, back, isNew, true).Held == "" {
-				sites[risk{lost, "atoll there is too old to keep snapshots; upgrade first, or annotate the snapshot with `" +
-					pruneMarker + ": never`"}] += c.older[step]
+					"the existing snapshot is kept; put the version into its name"}] += all
+			case removalOf(o, back, isNew).Held == "":
+				sites[risk{"going back may delete " + i.String(),
+					"guards.allowDelete covers it; name only old snapshots there, as " + i.Kind + "/NAME"}] += all
 			}
 		}
 	}
-	maps.DeleteFunc(sites, func(_ risk, n int) bool { return n == 0 })
 	for r, n := range sites {
 		warnings = append(warnings, fmt.Sprintf("app %s: %s on %s: %s", app, r.what, prose.Count(n, "site"), r.why))
 	}

@@ -3,7 +3,6 @@ package render_test
 import (
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render"
 )
 
@@ -15,21 +14,18 @@ func snapshotWith(annotations string) string {
 func TestPlanSaysWhereDataIsKept(t *testing.T) {
 	const stays = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: stays}\n"
 	const database = "---\napiVersion: db.example/v1\nkind: Database\nmetadata: {name: sales, namespace: default}\n"
-	sites := []render.Site{{Name: "a", Capability: new(wire.Capability)}, {Name: "b"}, {Name: "old", Capability: new(wire.CapabilityRuns)}}
+	sites := []render.Site{{Name: "a"}, {Name: "b"}, {Name: "c"}}
 	snapshot, marked := snapshotWith(""), snapshotWith("fleet.atoll.dev/prune: never")
 	for name, tc := range map[string]struct {
 		app, before, after string
 		want               []string
 	}{
-		"a snapshot leaves": {"", snapshot, "", []string{
-			"before on 2 sites (kept: guards.allowDelete does not name VolumeSnapshot)", "before on 1 site (with its data: atoll there is too old",
-		}},
-		"a marked snapshot leaves": {"", marked, "", []string{"on 3 sites (kept: fleet.atoll.dev/prune", "!too old"}},
+		"a snapshot leaves":        {"", snapshot, "", []string{"before on 3 sites (kept: guards.allowDelete does not name VolumeSnapshot)"}},
+		"a marked snapshot leaves": {"", marked, "", []string{"on 3 sites (kept: fleet.atoll.dev/prune"}},
 		"a snapshot may go":        {"guards: {allowDelete: [VolumeSnapshot/before]}", snapshot, "", []string{"before on 3 sites\n"}},
-		"a snapshot comes":         {"", "", snapshot, []string{"may delete VolumeSnapshot default/before on 1 site: atoll there is too old"}},
-		"a marked snapshot comes":  {"", "", marked, []string{"!may delete"}},
+		"a snapshot comes":         {"", "", snapshot, []string{"!may delete"}},
 		"all snapshots may go":     {"guards: {allowDelete: [VolumeSnapshot]}", "", snapshot, []string{"on 3 sites: guards.allowDelete covers it"}},
-		"a custom resource leaves": {"apiVersions: [db.example/v1/Database]", database, "", []string{"sales on 2 sites (unless a guarded object", "sales on 1 site (with any data"}},
+		"a custom resource leaves": {"apiVersions: [db.example/v1/Database]", database, "", []string{"sales on 3 sites (unless a guarded object"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := mustRender(t, oneApp(tc.app, stays+tc.before), sites, render.Index{})

@@ -21,8 +21,7 @@ const leadingAddressChanges = 20
 type addressFate int
 
 const (
-	addressDropped  addressFate = iota // by a site that is too old to keep it
-	addressReplaced                    // and released in the same commit
+	addressReplaced addressFate = iota // and released in the same commit
 	addressRetained
 	addressReleased // after an earlier change
 	addressReturns  // because it is no longer listed as released
@@ -36,8 +35,6 @@ type addressChange struct {
 func (c addressChange) warning(sites []string) string {
 	change := fmt.Sprintf("the virtual IP of %s changes from %s to %s", someOf(sites), c.from, cmp.Or(c.to, "none"))
 	switch c.fate {
-	case addressDropped:
-		return fmt.Sprintf("%s; tills that use %s stop at once, because atoll there is too old to keep the address: upgrade first", change, c.from)
 	case addressReplaced:
 		return fmt.Sprintf("%s; tills that use %s stop at once, because spec.releasedVirtualIPs lists it", change, c.from)
 	case addressRetained:
@@ -87,9 +84,7 @@ func (c addressComparison) changesAt(s *place) (changes []addressChange) {
 	named := []string{"", to}
 	if before.VirtualIP != after.VirtualIP && from != "" && from != to {
 		change := addressChange{addressRetained, from, to}
-		if s.level != nil && *s.level < wire.CapabilityVerdict {
-			change.fate = addressDropped
-		} else if slices.Contains(after.ReleasedVirtualIPs, from) {
+		if slices.Contains(after.ReleasedVirtualIPs, from) {
 			change.fate = addressReplaced
 		}
 		changes, named = append(changes, change), append(named, from)

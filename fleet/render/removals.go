@@ -65,9 +65,9 @@ func (c *comparison) contents(d wire.Digest) *contents {
 }
 
 // removals collects what sites lose when they go from one bundle to another, and what the guards will say.
-func (c *comparison) removals(deleted map[string]*Removal, step [2]wire.Digest, sites int, older bool) {
+func (c *comparison) removals(deleted map[string]*Removal, step [2]wire.Digest, sites int) {
 	before, after := c.contents(step[0]), c.contents(step[1])
-	if before.bundle == nil || sites == 0 {
+	if before.bundle == nil {
 		return
 	}
 	guards := cmp.Or(after.bundle, before.bundle).Guards // a removed app has only its old guards
@@ -81,7 +81,7 @@ func (c *comparison) removals(deleted map[string]*Removal, step [2]wire.Digest, 
 		if after.objects[i] != nil || after.hooks[i] {
 			continue
 		}
-		r := removalOf(o, guards, removed, older)
+		r := removalOf(o, guards, removed)
 		if guarded != nil && outlivesTeam(i, after) {
 			r.Kept, r.Note, r.Held = true, "", "confines what the team leaves behind, unless a platform app has workloads there"
 		}
@@ -93,10 +93,6 @@ func (c *comparison) removals(deleted map[string]*Removal, step [2]wire.Digest, 
 	}
 	needed := retention.Needed(kept, unprotected, removed)
 	for i, workload := range needed {
-		if older && retention.NeedsByName(kept[workload]) {
-			delete(needed, i)
-			continue
-		}
 		going[i].Held = staying[workload].Object + " needs it"
 	}
 	held := guards.Holds(len(going)-len(needed), len(before.objects), removed)
@@ -117,18 +113,11 @@ func outlivesTeam(i id, after *contents) bool {
 	return i.Group == "admissionregistration.k8s.io" || (i.Name == team.ObjectName && lost)
 }
 
-// removalOf says what a site does with an object that has left its app. older is a site below wire.CapabilityVerdict.
-func removalOf(o *object, guards wire.Guards, removed, older bool) Removal {
+// removalOf says what a site does with an object that has left its app.
+func removalOf(o *object, guards wire.Guards, removed bool) Removal {
 	i, marker := wire.Object(o.id()), o.keptBy()
 	r := Removal{Object: o.id().String(), Held: cmp.Or(marker, guards.Keeps(i, removed)), Kept: marker != ""}
-	switch {
-	case r.Kept, removed && guards.KeepOnRemoval:
-	case r.Held != "" && older && i.IsSnapshot():
-		r.Held, r.Note = "", "with its data: atoll there is too old to keep snapshots"
-	case r.Held != "", !retention.MayCascade(o.data):
-	case older:
-		r.Note = "with any data that it holds: atoll there is too old to check"
-	default:
+	if r.Held == "" && !(removed && guards.KeepOnRemoval) && retention.MayCascade(o.data) {
 		r.Note = "unless a guarded object, such as a claim, would go with it"
 	}
 	return r

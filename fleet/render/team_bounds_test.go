@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render"
 )
 
@@ -46,12 +45,12 @@ func TestTeamQuota(t *testing.T) {
 		"a claim never fitted":  {strings.Replace(claim, "4Gi", "20Gi", 1), claim, "asks for less than before"},
 		"a claim shrinks":       {strings.Replace(claim, "4Gi", "8Gi", 1), claim, "refused|cannot be changed"},
 		"one snapshot":          {"", claim + snapshot("a", "data"), "silent"},
-		"two snapshots":         {"", claim + snapshot("a", "data") + snapshot("b", "data"), "snapshots in namespace a need 12Gi|do not count at 1 site|(old)"},
+		"two snapshots":         {"", claim + snapshot("a", "data") + snapshot("b", "data"), "snapshots in namespace a need 12Gi|do not count in 1 adopted cluster (k3s)"},
 		"a kept snapshot":       {claim + snapshot("a", "data"), claim + snapshot("b", "data"), "need 12Gi"},
 		"a template's snapshot": {"", set("2") + snapshot("a", "d-till-1"), "snapshots in namespace a need 12Gi"},
 	} {
 		o := newOwners(t, "quota: {limits.memory: 2Gi, requests.storage: 10Gi}",
-			render.Site{Name: "new", Nodes: 3, Variables: map[string]any{"num": int64(2)}}, render.Site{Name: "old", Capability: new(wire.CapabilityTeams)})
+			render.Site{Name: "new", Nodes: 3, Variables: map[string]any{"num": int64(2)}}, render.Site{Name: "k3s", Adopted: true})
 		if row.before != "" {
 			o.expect(name+", before", o.push("a", row.before), "")
 		}
@@ -71,10 +70,10 @@ func TestTeamAntiAffinity(t *testing.T) {
 		"namespaceSelector: {matchExpressions: [{key: fleet.atoll.dev/team, operator: In, values: [a]}]}":    false,
 		"namespaceSelector: {matchExpressions: [{key: fleet.atoll.dev/team, operator: NotIn, values: [a]}]}": true,
 	} {
-		o := newOwners(t, "", render.Site{Name: "new"}, render.Site{Name: "old", Capability: new(wire.CapabilityTeams)}, render.Site{Name: "k3s", Adopted: true})
+		o := newOwners(t, "", render.Site{Name: "new"}, render.Site{Name: "k3s", Adopted: true})
 		team, platform := "silent", "silent"
 		if wide {
-			team, platform = "m.yaml:4|only to the team's pods|(k3s, old)", "app app-a of team a|off a node at 2 sites"
+			team, platform = "m.yaml:4|only to the team's pods|(k3s)", "app app-a of team a|off a node in 1 adopted cluster"
 		}
 		o.expect(term, o.push("a", strings.Replace(tillWith(""), "containers:", "affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: "+
 			"[{topologyKey: kubernetes.io/hostname, labelSelector: {}, "+term+"}]}}, containers:", 1)), team)

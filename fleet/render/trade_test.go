@@ -14,7 +14,7 @@ func TestTradeChecksInThePlan(t *testing.T) {
 		want  string
 	}{
 		"a check":              {"{checks: [{name: sale, scheme: HTTPS, method: post, path: /sale/0}]}", wire.Capability, "!refused"},
-		"an old site":          {"{servers: 1}", wire.CapabilityCarry, "the app needs capability level 8"},
+		"an old site":          {"{servers: 1}", wire.CapabilityTrade - 1, "the app needs capability level 8"},
 		"a URL for a path":     {"{checks: [{name: sale, path: 'https://till/sale'}]}", wire.Capability, "is not the path of a URL"},
 		"a field of a probe":   {"{checks: [{name: sale, path: /, httpHeaders: []}]}", wire.Capability, "httpHeaders"},
 		"a check without name": {"{checks: [{path: /}]}", wire.Capability, "name"},

@@ -18,7 +18,7 @@ func TestVirtualIPInThePlan(t *testing.T) {
 	}{
 		"an address":   {"192.0.2.9", wire.Capability, "!address"},
 		"none":         {"", wire.Capability, "!address"},
-		"an old site":  {"192.0.2.9", wire.CapabilityCarry, "the app needs capability level 8"},
+		"an old site":  {"192.0.2.9", wire.CapabilityTrade - 1, "the app needs capability level 8"},
 		"a wrong text": {"192.0.2", wire.Capability, "is not an IPv4 address"},
 	} {
 		files := repoOf("a/app.yaml", "variables: {vip: {type: string, default: ''}}\n",
@@ -53,7 +53,6 @@ func TestThePlanNamesAVirtualIPThatChanges(t *testing.T) {
 		"back to the flag":     {before: set, after: unset, flag: "192.0.2.5", want: "from 192.0.2.9 to 192.0.2.5"},
 		"the flag is the same": {before: set, after: unset, flag: old, want: "!virtual IP"},
 		"away from auto":       {before: unset, after: set, variable: "192.0.2.90", flag: "auto", want: "from 192.0.2.9 to 192.0.2.90"},
-		"an old site":          {before: set, after: unset, level: wire.CapabilityRuns, want: "stop at once, because atoll there is too old"},
 		"released at once":     {before: set, after: released, want: "stop at once, because spec.releasedVirtualIPs"},
 		"released later":       {before: unset, after: released, want: "192.0.2.9 is released at s"},
 		"no longer released":   {before: released, after: unset, want: "192.0.2.9 is no longer released at s"},
@@ -75,9 +74,8 @@ func TestThePlanNamesEverySiteThatLosesItsVirtualIP(t *testing.T) {
 	for i := range sites {
 		sites[i] = render.Site{Name: fmt.Sprintf("s%04d", i), Variables: map[string]any{"vip": fmt.Sprintf("10.%d.%d.9", i/256, i%256)}}
 	}
-	sites[1999].Capability = new(wire.CapabilityRuns)
 	previous := mustRender(t, settingsRepo("a", "virtualIP: '${vip}'"), sites, render.Index{}).Index()
 	plan := mustRender(t, settingsRepo("a", ""), sites, previous).Plan
-	expectText(t, "the text", plan.String(), "changes at 2000 sites", "s1999 changes from 10.7.207.9 to none; tills")
+	expectText(t, "the text", plan.String(), "changes at 2000 sites", "s0000 changes from 10.0.0.9 to none")
 	expectText(t, "all warnings", fmt.Sprint(plan.Warnings), "s1998 changes from 10.7.206.9")
 }

@@ -53,7 +53,7 @@ func regionSite(region string, i int) *api.Site {
 	site.Spec.TimeZone = "Europe/Berlin"
 	site.Status = api.SiteStatus{
 		Phase: api.PhaseConnected, Since: now, EnrolledAt: now, KeyFingerprint: wire.DigestOf([]byte(site.Name)).Hex(),
-		Apps: api.AppCounts{Total: 10, Ready: 10}, Kubernetes: "v1.36.1", Agent: "v1.0.0", Capability: wire.CapabilityRuns,
+		Apps: api.AppCounts{Total: 10, Ready: 10}, Kubernetes: "v1.36.1", Agent: "v1.0.0", Capability: wire.Capability,
 		Node: site.Name + "-a", Servers: 3, Uplink: "connected", Trade: &api.SiteTrade{State: wire.CanTrade, Since: now},
 	}
 	for _, node := range []string{"-a", "-b", "-c"} {

@@ -175,7 +175,7 @@ func newScriptedSite(h *hubProcess, name, label string) *scriptedSite {
 		URL: h.url(), Proxy: direct, Dial: s.dial, Handler: http.NotFoundHandler(), Log: slog.New(slog.DiscardHandler),
 		Online: func(ctx context.Context) { <-ctx.Done() },
 		Hello: func() wire.Hello { // without a capability level, as a site of the first release
-			return wire.Hello{Site: name, Node: "n1", Epoch: 1, Versions: wire.Versions{Atoll: "scripted", Wire: wire.Version}, States: wire.StatesHash(nil), Time: time.Now()}
+			return wire.Hello{Site: name, Node: "n1", Epoch: 1, Versions: wire.Versions{Atoll: "scripted", Wire: wire.Version, Capability: wire.Capability}, States: wire.StatesHash(nil), Time: time.Now()}
 		},
 		Identity: func() (channel.Identity, error) {
 			certificate, err := id.TLS()

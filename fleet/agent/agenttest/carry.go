@@ -9,7 +9,7 @@ import (
 func (h *Hub) CarrySecrets() { h.carry.Store(true) }
 
 func (h *Hub) carryingPatch(patcher *content.Patcher, reported []wire.AppStatus, d *wire.Desired) *wire.Patch {
-	patch, err := patcher.MakeKeepingSecrets(reported, d, func() (wire.Envelope, error) {
+	patch, err := patcher.Make(reported, d, func() (wire.Envelope, error) {
 		return wire.SealPartialWith(new([]byte), d, h.key)
 	})
 	if err != nil || patch == nil {

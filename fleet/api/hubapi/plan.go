@@ -40,11 +40,11 @@ type PlanManifests struct {
 	Remedy   string            `json:"remedy,omitempty"`
 }
 
-// Err says why there are no manifests. m is nil in the answer of a hub before 0.5.
+// Err says why there are no manifests.
 func (m *PlanManifests) Err() error {
 	switch {
 	case m == nil:
-		return remedy.Wrap(errors.New("this hub sends no manifests with a plan"), "upgrade the hub to 0.5")
+		return errors.New("the hub has sent no manifests with the plan")
 	case m.Withheld != "":
 		return remedy.Wrap(errors.New(m.Withheld), "%s", m.Remedy)
 	}

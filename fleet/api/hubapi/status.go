@@ -21,7 +21,7 @@ type Status struct {
 	Hub      string                    `json:"hub"`
 	Sessions int                       `json:"sessions"`
 	// Targeted is how many sites are to get the newest release, including those whose wave has not come. Releases counts
-	// only the sites that are assigned a release. An older hub omits it.
+	// only the sites that are assigned a release.
 	Targeted int `json:"targeted,omitempty"`
 	// Kept counts, by removed app, the sites that still have some of its objects.
 	Kept map[string]int `json:"kept,omitempty"`
@@ -39,7 +39,7 @@ type Status struct {
 	Ahead int `json:"ahead,omitempty"`
 	// Trade counts the enrolled sites by their verdict. It is absent while no site has sent one.
 	Trade map[wire.TradeState]int `json:"trade,omitempty"`
-	// Backup is about the hub itself. An older hub omits it, and so does any hub for a user who sees only some sites.
+	// Backup is about the hub itself. It is absent for a user who sees only some sites.
 	Backup *HubBackup `json:"backup,omitempty"`
 	// Regions are those of a parent hub. The other counts include their sites.
 	Regions []regionapi.Region `json:"regions,omitempty"`

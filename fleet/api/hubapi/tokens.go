@@ -56,7 +56,7 @@ type NewUserToken struct {
 type MadeUserToken struct {
 	sites.UserToken
 	Token string `json:"token"`
-	// URL and CAPin let a client find and verify the hub. Hubs before 0.6 omit them.
+	// URL and CAPin let a client find and verify the hub.
 	URL   string `json:"url,omitempty"`
 	CAPin string `json:"caPin,omitempty"`
 }
@@ -65,7 +65,7 @@ type MadeUserToken struct {
 type Identity struct {
 	Groups []string `json:"groups"`
 	User   string   `json:"user"`
-	// Roles and Teams say what the user may do. Hubs before 0.4 omit them.
+	// Roles and Teams say what the user may do.
 	Roles []string   `json:"roles,omitempty"`
 	Teams []TeamRole `json:"teams,omitempty"`
 	// HubRoles are the ClusterRoles that are bound to the user or to one of the groups. Hubs before 0.6 omit them.

@@ -7,7 +7,8 @@ import (
 
 // Capability levels say what a site's agent understands. Each level includes those below it. A site announces its level in
 // Versions.Capability, a bundle names the level that it needs in Bundle.Requires, and the hub holds back an app from a site
-// whose level is too low. A site that announces nothing has level 0.
+// whose level is too low. A site that announces nothing has level 0. The levels below OldestCapability remain because
+// Requires is part of a bundle's bytes: another number would roll the app out again.
 const (
 	// CapabilityLifecycle adds Helm hooks, charts rendered at the site, helm.sh/resource-policy and namespace labels.
 	CapabilityLifecycle = 1
@@ -21,8 +22,6 @@ const (
 	CapabilityTelemetry = 5
 	// CapabilityRemote adds shells, tunnels and reboots, and Services between sites.
 	CapabilityRemote = 6
-	// CapabilityCarry adds Patch.CarrySecrets. No bundle requires it.
-	CapabilityCarry = 7
 	// CapabilityTrade adds Report.Trade, spec.trade and the virtual IP in SiteSettings, and quorum recovery from the hub.
 	CapabilityTrade = 8
 	// CapabilityUplink adds spec.uplink in SiteSettings, and Report.Uplink.
@@ -37,24 +36,23 @@ const (
 	CapabilityTeams = CapabilityVerdict
 	// CapabilitySearch adds Trade.Search, the separate judgement of owners, Desired.Retries and a team's Progress.Hold.
 	CapabilitySearch = 13
-	// CapabilityOwners gives the platform a port or a path that a team also wants, counts a team's snapshots as storage,
-	// and limits a team's anti-affinity to the team's pods. No bundle requires it.
-	CapabilityOwners = CapabilitySearch
-	// CapabilityAppWindows adds Schedule.ByApp. No bundle requires it.
-	CapabilityAppWindows = CapabilitySearch
 	// CapabilityCharacterDevices adds characterDevice to the device classes of SiteSettings.
 	CapabilityCharacterDevices = CapabilitySearch
 	// CapabilityCertificates adds spec.certificates in SiteSettings, and the annotation atoll.dev/tls-secret.
 	CapabilityCertificates = CapabilitySearch
 	// CapabilityQuickChecks adds periodAfterChangeSeconds to the trade checks of SiteSettings, and ingress to their spec.
 	CapabilityQuickChecks = 14
-	// CapabilityOrigins adds Desired.Origins. No bundle requires it.
-	CapabilityOrigins = CapabilityQuickChecks
 	// CapabilityDurationFuncs adds the duration functions of Helm 4.3 to the charts that a site renders.
 	CapabilityDurationFuncs = CapabilityQuickChecks
 
 	// Capability is the level of this binary.
 	Capability = CapabilityQuickChecks
+)
+
+// OldestRelease is the release before this one, and OldestCapability its level. A site below that is outdated.
+const (
+	OldestRelease    = "0.6"
+	OldestCapability = CapabilityQuickChecks
 )
 
 // upgradeVariable protects level 0 sites, which ignore Bundle.Requires, when the hub cannot: after a downgrade of the site,

@@ -169,9 +169,9 @@ type Patch struct {
 	KeyID     string            `json:"keyID"`
 	// Activations holds App.Activation by app, where that is not the default. The Schedule stays as it is.
 	Activations map[string]Activation `json:"activations,omitempty"`
-	// KeepSecrets tells a site from CapabilityStaging on to keep the secrets of the apps whose bundle stays.
+	// KeepSecrets tells the site to keep the secrets of the apps whose bundle stays.
 	KeepSecrets bool `json:"keepSecrets,omitempty"`
-	// CarrySecrets tells a site from CapabilityCarry on that the signed Desired is partial: it has only the secrets in
+	// CarrySecrets tells the site that the signed Desired is partial: it has only the secrets in
 	// this patch. The others have not changed, even where the bundle has, and the site adds them (secrets.Carry).
 	CarrySecrets bool `json:"carrySecrets,omitempty"`
 	// Origins replaces Desired.Origins.
@@ -194,12 +194,12 @@ type Desired struct {
 	Commit     string    `json:"commit"`
 	Apps       []App     `json:"apps"`
 	IssuedAt   time.Time `json:"issuedAt"`
-	// Schedule is nil for a site without windows and freezes, and for one below CapabilityStaging.
+	// Schedule is nil for a site without windows and freezes.
 	Schedule *Schedule `json:"schedule,omitempty"`
 	// Removals holds, by name, the Activation of removing an app that is not in Apps, where that is not the default.
 	Removals map[string]Activation `json:"removals,omitempty"`
-	// Retries holds, by app, the number of the last request to try a rolled-back release or removal again. A site from
-	// CapabilitySearch on acts once on each higher number. A Patch leaves Retries as they are.
+	// Retries holds, by app, the number of the last request to try a rolled-back release or removal again. The site
+	// acts once on each higher number. A Patch leaves Retries as they are.
 	Retries map[string]int64 `json:"retries,omitempty"`
 	// Origins says, by app, where a change or a removal comes from. An entry lasts only until the site has accepted it.
 	Origins map[string]Origin `json:"origins,omitempty"`
@@ -219,7 +219,7 @@ type App struct {
 	// Unfit is why this site cannot run the app as it is wanted, such as a variable without a value, with the remedy. The site keeps what it has of the
 	// app, and reports this.
 	Unfit string `json:"unfit,omitempty"`
-	// Activation matters only while the site runs something else. Sites below CapabilityStaging ignore it.
+	// Activation matters only while the site runs something else.
 	Activation Activation `json:"activation,omitempty"`
 }
 

@@ -3,9 +3,7 @@ package hubclient
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
-	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -15,7 +13,6 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
-	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Retry asks some sites, or api.RetryAll, to try a rollout's release again. The result lists the sites in its spec,
@@ -34,11 +31,7 @@ func (c *Client) Retry(ctx context.Context, rollout string, sites []string, reas
 	if err != nil {
 		return nil, err
 	}
-	strict := metav1.PatchOptions{FieldValidation: metav1.FieldValidationStrict} // an older hub would drop the field
-	patched, err := kinds.Client[api.Rollout](objects).Patch(ctx, rollout, types.MergePatchType, body, strict)
-	if err != nil && strings.Contains(err.Error(), `unknown field "spec.retries"`) {
-		return nil, remedy.Wrap(errors.New("the hub is too old to retry a release"), "upgrade the hub, or push a change of the app")
-	}
+	patched, err := kinds.Client[api.Rollout](objects).Patch(ctx, rollout, types.MergePatchType, body, metav1.PatchOptions{})
 	if err != nil {
 		return nil, err
 	}

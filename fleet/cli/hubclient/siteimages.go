@@ -13,7 +13,7 @@ func (c *Client) SitesWithImage(ctx context.Context, image string) (hubapi.SiteI
 	return call[hubapi.SiteImages](ctx, c, http.MethodGet, "/v1/site-images?image="+url.QueryEscape(image), nil)
 }
 
-// SiteImages returns the images that a site runs, by app. An older hub sends none.
+// SiteImages returns the images that a site runs, by app.
 func (c *Client) SiteImages(ctx context.Context, site string) (map[string][]string, error) {
 	apps, err := items[hubapi.AppStatus](ctx, c, "/v1/sites/"+url.PathEscape(site)+"/apps")
 	images := map[string][]string{}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -85,11 +84,7 @@ func (c *Client) SetSigningKeys(ctx context.Context, name string, keys []byte) e
 // UnblockSource sets a source's spec.unblockedAt.
 func (c *Client) UnblockSource(ctx context.Context, name string, now time.Time) error {
 	patch := fmt.Appendf(nil, `{"spec":{"unblockedAt":%q}}`, now.UTC().Format(time.RFC3339))
-	_, err := kinds.Client[api.Source](c.objects).Patch(ctx, name, types.MergePatchType, patch,
-		metav1.PatchOptions{FieldValidation: metav1.FieldValidationStrict}) // an older hub would drop the field
-	if apierrors.IsInvalid(err) {
-		return remedy.Wrap(errors.New("this hub is older than 0.5, and blocks no source"), "push again what was pushed after the backup")
-	}
+	_, err := kinds.Client[api.Source](c.objects).Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{})
 	if err != nil {
 		return fmt.Errorf("unblock source %s: %w", name, err)
 	}

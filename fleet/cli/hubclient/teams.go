@@ -31,16 +31,13 @@ func (c *Client) TeamRepository(ctx context.Context, team string) (url string, h
 	return c.host + "/git/" + team, true
 }
 
-// Grants lists the grants of both kinds. A hub before 0.4 has no team grants.
+// Grants lists the grants of both kinds.
 func (c *Client) Grants(ctx context.Context) ([]api.Grant, []api.TeamGrant, error) {
 	grants, err := kinds.List[api.Grant](ctx, c.objects, metav1.ListOptions{})
 	if err != nil {
 		return nil, nil, err
 	}
 	teamGrants, err := kinds.List[api.TeamGrant](ctx, c.objects, metav1.ListOptions{})
-	if apierrors.IsNotFound(err) {
-		err = nil
-	}
 	return grants, teamGrants, err
 }
 

@@ -152,7 +152,7 @@ func (p *Plugin) explainOmissions(ctx context.Context, found int, tooOld []strin
 	all, _ := p.Sites.AllRemembered()
 	switch {
 	case slices.ContainsFunc(all, func(s *api.Site) bool { return sites.RegionOf(s) != "" }):
-		warning.AddWarning(ctx, "", "regions retry at their own sites, unless the region or the site is older than 0.5: "+
+		warning.AddWarning(ctx, "", "regions retry at their own sites: "+
 			"check with `atoll fleet rollout show --region NAME`")
 	case found == 0:
 		return cmp.Or(old, errors.New("no site has rolled this release back, or its retry is still running: see `atoll fleet rollout show`"))

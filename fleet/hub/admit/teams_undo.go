@@ -32,7 +32,7 @@ func (p *Plugin) mayUndoNow(ctx context.Context, r *api.Rollout, to string) erro
 		ahead = ahead || assignment.Ahead(s)
 		// All the team's sites count, because the target may have the apps at other sites than today.
 		ofTeam := slices.ContainsFunc(s.Apps, func(a sites.ToldApp) bool { return a.App == guard })
-		site := schedules.For(s.Labels, s.TimeZone).AtLevel(s.Capability)
+		site := schedules.For(s.Labels, s.TimeZone)
 		waits := func(app string) bool { return !site.ForApp(window.AppName(r.Labels[api.LabelTeam], app)).Open(now) }
 		if ofTeam && (s.Hold != nil || slices.ContainsFunc(apps, waits) || (len(apps) == 0 && waits("*"))) {
 			closed++

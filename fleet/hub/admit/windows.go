@@ -40,7 +40,6 @@ func (p *Plugin) validateWindow(ctx context.Context, a admission.Attributes, w *
 	places := make([]rulecheck.Site, len(known))
 	for i, s := range known {
 		places[i] = rulecheck.Site{Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone}
-		places[i].NoAppWindows = s.Status.AssumedCapability() < wire.CapabilityAppWindows
 	}
 	for _, text := range rulecheck.Window(w, places, time.Now()) {
 		warning.AddWarning(ctx, "", text)

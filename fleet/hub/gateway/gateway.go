@@ -87,7 +87,7 @@ type Gateway struct {
 	rescues    *rescues
 	notifier   *notifier
 	vault      *vault
-	upgrades   *lru.Cache // bundleUpgrade by digest
+	upgrades   *lru.Cache // skew.Upgrade by digest
 	patcher    *content.Patcher
 	blobs      http.Handler
 	batches    http.Handler

@@ -8,26 +8,15 @@ import (
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
-// patch returns the difference between a site's reported apps and its desired state, or nil.
-func (g *Gateway) patch(ctx context.Context, state sites.State, capability int, in *workspace) (*wire.Patch, error) {
+// patch returns the difference between a site's reported apps and its desired state, or nil. It has only the secrets
+// that change. Unless some do, it needs no query and no encryption.
+func (g *Gateway) patch(ctx context.Context, state sites.State, in *workspace) (*wire.Patch, error) {
 	d, err := g.deliverable(ctx, state)
 	if err != nil {
 		return nil, err
 	}
-	seal := func() (wire.Envelope, error) { return g.seal(ctx, state, d, in) }
-	switch {
-	case capability >= wire.CapabilityCarry:
-		return g.carryingPatch(ctx, d, in)
-	case capability >= wire.CapabilityStaging:
-		return g.patcher.MakeKeepingSecrets(in.reported, d, seal)
-	}
-	return g.patcher.Make(in.reported, d, seal)
-}
-
-// carryingPatch has only the secrets that change. Unless some do, it needs no query and no encryption.
-func (g *Gateway) carryingPatch(ctx context.Context, d *wire.Desired, in *workspace) (*wire.Patch, error) {
 	partial := false
-	patch, err := g.patcher.MakeKeepingSecrets(in.reported, d, func() (env wire.Envelope, err error) {
+	patch, err := g.patcher.Make(in.reported, d, func() (env wire.Envelope, err error) {
 		if partial, err = g.sealChanged(ctx, d, in.reported); err != nil {
 			return env, err
 		}

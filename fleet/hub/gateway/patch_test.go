@@ -110,37 +110,31 @@ func TestPatchHasOnlyTheSecretsThatASiteCannotCarry(t *testing.T) {
 	old, newImage, plain := r.app("pos", first, config("v1")), r.app("pos", first, config("v2")), r.app("pos", config("v1"))
 	for _, row := range []struct {
 		name     string
-		level    int
 		from, to wire.App
 		sent     []string
 	}{
-		{"another object changes", wire.Capability, old, newImage, nil},
-		{"the secret changes", wire.Capability, old, r.app("pos", r.secret("second"), config("v1")), []string{"pos"}},
-		{"the secret moves in the bundle", wire.Capability, old, r.app("pos", config("v1"), first), []string{"pos"}},
-		{"a secret is added", wire.Capability, plain, old, []string{"pos"}},
-		{"the secret is removed", wire.Capability, old, plain, nil},
-		{"a site that cannot carry secrets", wire.CapabilityCarry - 1, old, newImage, []string{"pos"}},
-		{"a site of the first release", 0, old, newImage, []string{"base", "pos"}},
+		{"another object changes", old, newImage, nil},
+		{"the secret changes", old, r.app("pos", r.secret("second"), config("v1")), []string{"pos"}},
+		{"the secret moves in the bundle", old, r.app("pos", config("v1"), first), []string{"pos"}},
+		{"a secret is added", plain, old, []string{"pos"}},
+		{"the secret is removed", old, plain, nil},
 	} {
 		have, state := r.whole(r.assign(base, row.from)), r.assign(base, row.to)
 		in := &workspace{reported: []wire.AppStatus{{Name: "base", Wanted: base.Bundle}, {Name: "pos", Wanted: row.from.Bundle}}}
-		patch, err := r.patch(t.Context(), state, row.level, in)
+		patch, err := r.patch(t.Context(), state, in)
 		if err != nil || patch == nil {
 			t.Fatalf("%s: no patch: %v", row.name, err)
 		}
-		carries := row.level >= wire.CapabilityCarry
-		if sent := slices.Sorted(maps.Keys(patch.Secrets)); !slices.Equal(sent, row.sent) || patch.CarrySecrets != carries {
+		if sent := slices.Sorted(maps.Keys(patch.Secrets)); !slices.Equal(sent, row.sent) || !patch.CarrySecrets {
 			t.Errorf("%s: the secrets of %v are sent, want %v; CarrySecrets is %t", row.name, sent, row.sent, patch.CarrySecrets)
 		}
 		want, keys := r.whole(state), r.cfg.SigningKeys.Public()
 		env, got, err := content.ApplyPatch(r.cfg.Blobs, have, wire.Welcome{Generation: want.Generation, Patch: patch}, keys)
 		r.check(err)
-		if carries {
-			if _, err := wire.OpenDesired(env, keys, "a"); !errors.Is(err, wire.ErrSignature) {
-				t.Errorf("%s: the partial document passes for a whole one: %v", row.name, err)
-			}
-			r.check(secrets.Carry(have, got, r.key.String(), r.cfg.Blobs.Read))
+		if _, err := wire.OpenDesired(env, keys, "a"); !errors.Is(err, wire.ErrSignature) {
+			t.Errorf("%s: the partial document passes for a whole one: %v", row.name, err)
 		}
+		r.check(secrets.Carry(have, got, r.key.String(), r.cfg.Blobs.Read))
 		if r.opened(got) != r.opened(want) {
 			t.Errorf("%s: the site has\n%swant\n%s", row.name, r.opened(got), r.opened(want))
 		}

@@ -36,9 +36,6 @@ func (g *Gateway) newReach() *reach.Hub {
 			if err := teamview.InRegion(s); err != nil {
 				return err.Error() + "; " + remedy.Of(err)
 			}
-			if s.Status.Phase == api.PhaseConnected && s.Status.Capability < wire.CapabilityTeams {
-				return "its version of atoll cannot limit a user to a team's namespaces; ask the platform team to upgrade the site"
-			}
 			return ""
 		},
 		Away: func(site string) string {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi"
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/hub/route"
 	"github.com/atollhq/atoll/fleet/hub/route/httpjson"
@@ -110,8 +109,8 @@ func canRekey(site *api.Site, known enrol.Site) error {
 	case st.Adopted:
 		return remedy.Wrap(fmt.Errorf("site %s is an adopted cluster, whose keys atoll does not manage", site.Name),
 			"run `atoll fleet site revoke`, replace the keys with the cluster's own tools, and adopt it again")
-	case st.AssumedCapability() < wire.CapabilityTrade:
-		return remedy.Wrap(fmt.Errorf("site %s runs atoll %s, which cannot replace its keys", site.Name, st.Agent),
+	case st.Outdated():
+		return remedy.Wrap(fmt.Errorf("site %s: %s", site.Name, api.OutdatedCause),
 			"run `atoll fleet site revoke` now, upgrade the site's nodes, and then repeat this command")
 	}
 	return nil

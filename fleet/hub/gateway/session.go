@@ -118,9 +118,9 @@ func (g *Gateway) welcome(ctx context.Context, state sites.State, hello wire.Hel
 		HostUpdate:    hostorder.Order(row.Status.HostUpdate),
 	}
 	in.reported = slices.DeleteFunc(in.reported, wire.AppStatus.Kept) // a patch is made from the apps of a release
-	if hello.Patches && !welcome.Report && welcome.Generation != hello.Generation && len(in.reported) > 0 {
+	if hello.Patches && !row.Status.Outdated() && !welcome.Report && welcome.Generation != hello.Generation && len(in.reported) > 0 {
 		var err error
-		if welcome.Patch, err = g.patch(ctx, state, hello.Versions.Capability, in); err != nil {
+		if welcome.Patch, err = g.patch(ctx, state, in); err != nil {
 			g.cfg.Log.Debug("a site gets no patch, and fetches its release", "site", row.Name, "err", err)
 		}
 	}

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -31,25 +30,16 @@ func (g *Gateway) deliverable(ctx context.Context, state sites.State) (*wire.Des
 		if err != nil {
 			return nil, fmt.Errorf("app %s: %w", a.Name, err)
 		}
-		if u.target == (skew.Target{}) || a.Unfit != "" {
-			continue
-		}
-		if why, _ := u.target.Fill(u.declared, a.Variables).Hold(runs); why != "" {
+		if why, _ := u.Hold(runs, a.Variables); why != "" && a.Unfit == "" {
 			return nil, fmt.Errorf("%w: %s", errStaleAssignment, why)
 		}
 	}
 	return d, nil
 }
 
-// bundleUpgrade is zero for a bundle without a ClusterVersion.
-type bundleUpgrade struct {
-	target   skew.Target
-	declared map[string]wire.Variable
-}
-
-func (g *Gateway) upgradeIn(digest wire.Digest) (found bundleUpgrade, err error) {
+func (g *Gateway) upgradeIn(digest wire.Digest) (found skew.Upgrade, err error) {
 	if known, ok := g.upgrades.Get(digest); ok {
-		return known.(bundleUpgrade), nil
+		return known.(skew.Upgrade), nil
 	}
 	data, err := g.cfg.Blobs.Read(digest)
 	if errors.Is(err, content.ErrNotFound) || errors.Is(err, content.ErrDamaged) {
@@ -58,16 +48,8 @@ func (g *Gateway) upgradeIn(digest wire.Digest) (found bundleUpgrade, err error)
 	if err != nil {
 		return found, err
 	}
-	if bytes.Contains(data, []byte(`"ClusterVersion"`)) {
-		bundle, err := wire.DecodeBundle(data)
-		if err != nil {
-			return found, err
-		}
-		for _, o := range bundle.Objects {
-			if target, ok := skew.TargetOf(o); ok {
-				found = bundleUpgrade{target, bundle.Variables}
-			}
-		}
+	if found, err = skew.UpgradeIn(data); err != nil {
+		return found, err
 	}
 	g.upgrades.Add(digest, found)
 	return found, nil

@@ -159,7 +159,7 @@ func canTakeSpare(site *api.Site) error {
 	case st.Phase != api.PhaseConnected:
 		return remedy.Wrap(fmt.Errorf("site %s is %s, and only the site has its token", site.Name, st.Phase),
 			"if one server is left, run `atoll fleet site recover` first; if none is, pass the token of `atoll fleet site restore` with --site-token-file")
-	case st.AssumedCapability() < wire.CapabilityTrade:
+	case st.AssumedCapability() < wire.CapabilityTrade: // other outdated sites may need a spare before they can upgrade
 		return remedy.Wrap(fmt.Errorf("site %s runs atoll %s, which cannot send its token to a spare", site.Name, st.Agent),
 			"upgrade the site, or pass the output of `atoll token site` with --site-token-file")
 	}

@@ -74,7 +74,7 @@ type peer struct {
 	Beat      int64  `json:"beat,omitempty"` // increases while the replica is alive
 	Term      int64  `json:"term,omitempty"` // in the leader's row
 	RekeyStep string `json:"rekeyStep,omitempty"`
-	// RolloutOwners is set since 0.5, which keeps rollouts through later pushes.
+	// RolloutOwners is always set. A leader of 0.6 releases nothing while a replica lacks it.
 	RolloutOwners bool `json:"rolloutOwners,omitempty"`
 }
 

@@ -134,7 +134,7 @@ func (f *fleetView) blocked(site *api.Site) (why string, long bool) {
 	if why := operation.Decide(operation.HostUpdate, busy, 0).Reason; why != "" {
 		return "the site " + why, false
 	}
-	windows := f.windows.For(site.Labels, site.Spec.TimeZone).AtLevel(site.Status.AssumedCapability())
+	windows := f.windows.For(site.Labels, site.Spec.TimeZone)
 	if !f.OpensWithin(windows, 0) {
 		return "the site " + windows.Describe(f.Now), !f.OpensWithin(windows, rollout.LongestWait)
 	}

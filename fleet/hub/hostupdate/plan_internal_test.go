@@ -73,12 +73,12 @@ func (s *simulation) want(texts ...string) {
 
 func TestDefaultWavesNameTheSitesThatTheyLeaveOut(t *testing.T) {
 	s := simulate(t, 2003)
-	s.all[0].Status.Capability, s.all[1].Status.Adopted, s.all[2].Status.Nodes = wire.CapabilityCarry, true, []api.SiteNode{{Role: "server"}}
+	s.all[0].Status.Capability, s.all[1].Status.Adopted, s.all[2].Status.Nodes = wire.OldestCapability-1, true, []api.SiteNode{{Role: "server"}}
 	for _, orders := range []int{1, 199, 1800, 0} {
 		s.round(time.Minute, hosts.Updating, orders)
 		s.round(time.Minute, hosts.Updated, orders)
 	}
-	s.want("2000 of 2003 sites updated", "s0 Skipped atoll at the site is too old", "adopted", "--allow-downtime")
+	s.want("2000 of 2003 sites updated", "s0 Skipped the site's atoll is older", "adopted", "--allow-downtime")
 	if s.unfinished(s.m) {
 		t.Error("the controller would not rest")
 	}

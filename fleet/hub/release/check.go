@@ -220,7 +220,7 @@ func (p *Publisher) running(ctx context.Context) (func(site, app string) render.
 	bySite := map[string]*sites.Seat{}
 	var last *sites.Seat
 	err := p.cfg.Sites.VisitSeats(ctx, nil, func(s *sites.Seat) {
-		if !assignment.Eligible(s) {
+		if !assignment.Eligible(s) || s.Outdated {
 			return // a push does not reach the site
 		}
 		// Nearly all reports only confirm the assignment, and a large fleet has too many to keep.

@@ -64,9 +64,6 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit string, out 
 // later step that fails.
 func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source, commit string) error {
 	short := prose.ShortCommit(commit)
-	if err := p.cfg.CheckReplicas(ctx); err != nil {
-		return err
-	}
 	signer, err := p.cfg.Repositories.Signer(ctx, src, commit)
 	if err != nil {
 		return err

@@ -77,8 +77,6 @@ type Config struct {
 	Keys *secrets.Keyring
 	// CheckBinaries is download.Binaries.Check.
 	CheckBinaries func(rendered *render.Result, assigned map[string]map[string]wire.Digest) error
-	// CheckReplicas is ha.Elector.CheckUpgraded.
-	CheckReplicas func(context.Context) error
 	Leads         func() bool
 	Audit         auth.Recorder
 	Log           *slog.Logger

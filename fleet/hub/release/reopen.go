@@ -14,7 +14,7 @@ import (
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
-// serveReopen returns the name to steer. The 0.4 client asks for that before it undoes a team's finished rollout.
+// serveReopen returns the name to steer.
 func (p server) serveReopen(r *http.Request, who user.Info) (*hubapi.Reopened, error) {
 	name, status, err := p.reopen(r.Context(), r.PathValue("name"), p.gate.Scope(who))
 	if err != nil {

@@ -74,19 +74,16 @@ func (p *Publisher) checkWindows(ctx context.Context, fleet *repo.Fleet, out io.
 
 // places returns the sites as they are once a commit is released.
 func (p *Publisher) places(fleet *repo.Fleet) (places []rulecheck.Site) {
-	declared := map[string]int{}
-	for i, s := range fleet.Sites {
-		declared[s.Name] = i
+	declared := map[string]bool{}
+	for _, s := range fleet.Sites {
+		declared[s.Name] = true
 		places = append(places, rulecheck.Site{Name: s.Name, Labels: s.Labels, TimeZone: s.TimeZone})
 	}
 	all, _ := p.cfg.Sites.AllRemembered()
 	for _, s := range all {
-		i, found := declared[s.Name]
-		if !found {
-			i = len(places)
+		if !declared[s.Name] {
 			places = append(places, rulecheck.Site{Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone})
 		}
-		places[i].NoAppWindows = s.Status.AssumedCapability() < wire.CapabilityAppWindows
 	}
 	return places
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi/runapi"
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/internal/sitefacts"
@@ -87,8 +86,8 @@ func whyUnable(site *api.Site, scope access.Scope) string {
 		return "the site has never connected"
 	case st.Adopted:
 		return "an adopted cluster takes no runs: use remote kubectl"
-	case st.Capability < wire.CapabilityRuns:
-		return "atoll " + cmp.Or(st.Agent, "at the site") + " is too old for runs: upgrade the site first"
+	case st.Outdated():
+		return api.OutdatedText
 	}
 	if busy := sitefacts.Refusal(operation.Run, site); busy != "" {
 		return "the site " + busy

@@ -16,7 +16,7 @@ import (
 )
 
 func connected(name string) *api.Site {
-	return &api.Site{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: api.SiteStatus{Phase: api.PhaseConnected, Capability: wire.CapabilityRuns}}
+	return &api.Site{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: api.SiteStatus{Phase: api.PhaseConnected, Capability: wire.Capability}}
 }
 
 func runAt(sites ...string) *run {

@@ -17,7 +17,6 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/internal/mcs/flow"
 	"github.com/atollhq/atoll/fleet/link/channel"
@@ -163,11 +162,8 @@ func (r *Relay) relay(ctx context.Context, w http.ResponseWriter, req *http.Requ
 
 // dial returns the status with which to refuse if it fails. The texts hold no times, because importing sites store them.
 func (r *Relay) dial(ctx context.Context, caller flow.Caller, t flow.Target, session string) (*stream.Conn, int, error) {
-	switch site, ok := r.cfg.Site(t.Site); {
-	case !ok:
+	if _, ok := r.cfg.Site(t.Site); !ok {
 		return nil, http.StatusBadGateway, remedy.Wrap(fmt.Errorf("there is no site %s", t.Site), "see `atoll fleet site list`")
-	case site.Status.AssumedCapability() < wire.CapabilityRemote:
-		return nil, http.StatusBadGateway, remedy.Wrap(fmt.Errorf("site %s cannot export Services", t.Site), "upgrade atoll on that site")
 	}
 	ctx, cancel := context.WithTimeout(ctx, flow.HubTimeout)
 	defer cancel()

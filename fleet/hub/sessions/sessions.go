@@ -159,11 +159,10 @@ func (s *Service) authorize(who user.Info, name string, kind session.Kind) error
 	case site.Status.Adopted:
 		return remedy.Wrap(fmt.Errorf("site %s is an adopted cluster: atoll does not run its nodes, so it has no shells, tunnels or reboots", name),
 			"use `kubectl debug node/NAME` or `kubectl port-forward` with the kubeconfig from `atoll fleet kubeconfig`")
-	case site.Status.AssumedCapability() < wire.CapabilityRemote:
-		return remedy.Wrap(fmt.Errorf("site %s runs atoll %s, which has no shells, tunnels or reboots", name, site.Status.Agent), "upgrade the site")
-	case kind == session.Recover && site.Status.AssumedCapability() < wire.CapabilityTrade:
-		return remedy.Wrap(fmt.Errorf("site %s runs atoll %s, which the hub cannot recover", name, site.Status.Agent),
-			"run `atoll member recover` on the survivor, through `atoll fleet ssh`")
+	case kind == session.Recover && site.Status.AssumedCapability() >= wire.CapabilityTrade:
+		// An outdated site that has lost its quorum cannot upgrade.
+	case site.Status.Outdated():
+		return remedy.Wrap(fmt.Errorf("site %s: %s", name, api.OutdatedCause), api.OutdatedRemedy)
 	}
 	return nil
 }

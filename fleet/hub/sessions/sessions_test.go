@@ -55,7 +55,7 @@ func TestWhatEndsAShell(t *testing.T) {
 		"unexpected message of type 'i'":     {current, 999, session.Message{Type: session.Stdin}, true},
 		"the session has expired":            {current, 999, session.Message{}, true},
 		"is an adopted cluster":              {api.SiteStatus{Adopted: true, Capability: wire.Capability}, 999, session.Message{}, false},
-		"runs atoll v1, which has no shells": {api.SiteStatus{Agent: "v1"}, 999, session.Message{}, false},
+		"atoll is older than 0.6":            {api.SiteStatus{Agent: "v1"}, 999, session.Message{}, false},
 	} {
 		t.Run(want, func(t *testing.T) {
 			var started atomic.Bool

@@ -16,14 +16,14 @@ import (
 
 // Seat is a site as rollouts see it: what it was told, and what it said of that.
 type Seat struct {
-	Site       string
-	Labels     map[string]string
-	Phase      api.Phase
-	Since      time.Time // of the phase
-	Pin        string
-	Suspend    bool
-	TimeZone   string
-	Capability int
+	Site     string
+	Labels   map[string]string
+	Phase    api.Phase
+	Since    time.Time // of the phase
+	Pin      string
+	Suspend  bool
+	TimeZone string
+	Outdated bool // see api.SiteStatus.Outdated
 
 	Release    string            // that it was told; empty when nothing
 	Apart      map[string]string // apps that are at another release
@@ -150,8 +150,10 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 	*seat = Seat{
 		Site: site.Name, Labels: site.Labels, Phase: site.Status.Phase, Pin: site.Spec.Pin,
 		// A site whose apps run elsewhere takes no part in rollouts, but a blank one still gets its first assignment.
-		Suspend:  site.Spec.Suspend || site.Status.Recovery.AppsStopped() && row.assigned(),
-		TimeZone: site.Spec.TimeZone, Capability: site.Status.AssumedCapability(), Accepted: site.Status.Generation,
+		Suspend: site.Spec.Suspend || site.Status.Recovery.AppsStopped() && row.release != "",
+		// A restore needs all apps, even on blank nodes from old install media.
+		Outdated: site.Status.Outdated() && !site.Status.Recovery.AppsStopped(),
+		TimeZone: site.Spec.TimeZone, Accepted: site.Status.Generation,
 		Release: row.release, Generation: row.generation, Apps: apps, Own: row.own,
 		Terms: terms.Terms, AppsGeneration: terms.AppsGeneration, Edited: terms.Edited, Current: site.Status.Current, Hold: site.Status.Hold,
 		ChangedApps: terms.ChangedApps, States: states, Trade: site.Status.Trade, Nodes: site.Status.Nodes,

@@ -27,16 +27,15 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 			}
 			news = accepted > st.Generation && accepted == st.DesiredGeneration // not after a restore: it has nothing newer then, whatever its apps say
 			s.setPhase(st, api.PhaseConnected)
+			wasOutdated := st.Outdated()
 			st.Hub, st.Node = hub, hello.Node
 			st.Kubernetes, st.Agent, st.Capability = hello.Versions.Kubernetes, hello.Versions.Atoll, hello.Versions.Capability
-			// Until this hello the site was assigned apps as if atoll ran it, and the agent must not fetch those.
-			rebuilt = rebuilt || hello.Versions.Adopted && !st.Adopted && hello.Generation == 0
+			fellBehind := st.Outdated() && !wasOutdated
+			// Until this hello the site was assigned apps as if a current atoll ran it, and the agent must not fetch those.
+			rebuilt = rebuilt || (fellBehind || hello.Versions.Adopted && !st.Adopted) && hello.Generation == 0
 			st.Adopted = hello.Versions.Adopted
-			if st.Capability < wire.CapabilityTrade || st.Adopted { // after a downgrade the last verdict would stay for ever
-				st.Trade, st.Certificates = nil, nil
-			}
-			if st.Capability < wire.CapabilityDevices || st.Adopted { // and so would a device's alarm
-				st.Devices = nil
+			if fellBehind || st.Adopted { // no report may ever replace these
+				st.Trade, st.Certificates, st.Devices = nil, nil, nil
 			}
 			st.Uplink = uplink(st)
 		}

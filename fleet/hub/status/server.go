@@ -155,12 +155,12 @@ func (s *Server) fleetStatus(ctx context.Context) (*hubapi.Status, error) {
 func revoked(site *api.Site) bool { return site.Status.Phase == api.PhaseRevoked }
 
 // problems lists the first sites that cannot trade, are at risk, or on which an app, a volume or its backup
-// has a problem, and those that the hub refuses or lags behind.
+// has a problem, and those that are outdated, or that the hub refuses or lags behind.
 func problems(all []*api.Site) (out []hubapi.Trouble) {
 	now := time.Now()
 	all = slices.DeleteFunc(slices.Clone(all), func(site *api.Site) bool {
 		st := &site.Status
-		if st.Refused(now) != nil || st.Ahead() {
+		if st.Refused(now) != nil || st.Ahead() || (st.Outdated() && !revoked(site)) {
 			return false
 		}
 		appsOrStorage := st.Apps.Failed+st.Apps.Warned != 0 || st.StorageProblem() != ""
@@ -189,7 +189,8 @@ func targeted(all []*api.Site, newest string) (n int) {
 		return 0
 	}
 	for _, site := range all {
-		if site.Status.Desired == newest || assignment.Eligible(&sites.Seat{Pin: site.Spec.Pin, Suspend: site.Spec.Suspend || site.Status.Recovery.AppsStopped(), Phase: site.Status.Phase}) {
+		follows := assignment.Eligible(&sites.Seat{Pin: site.Spec.Pin, Suspend: site.Spec.Suspend || site.Status.Recovery.AppsStopped(), Phase: site.Status.Phase})
+		if site.Status.Desired == newest || (follows && !site.Status.Outdated()) {
 			n++
 		}
 	}

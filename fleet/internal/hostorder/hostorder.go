@@ -2,7 +2,6 @@
 package hostorder
 
 import (
-	"cmp"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -59,8 +58,8 @@ func WhySkipped(site *api.Site, allowDowntime bool) string {
 		return "the site has never connected"
 	case st.Adopted:
 		return "atoll does not manage the hosts of an adopted cluster"
-	case st.Capability < wire.CapabilityTrade:
-		return "atoll " + cmp.Or(st.Agent, "at the site") + " is too old for host updates: upgrade the site first"
+	case st.Outdated():
+		return api.OutdatedText
 	case site.Spec.Suspend || site.Spec.Pin != "":
 		return "the site is suspended or pinned"
 	case busy != "":

@@ -40,8 +40,6 @@ type Request struct {
 	Idle bool
 	// Unused reports that only variants without a site have the reference.
 	Unused bool
-	// CannotPin is why sites could not apply a digest, or "". It does not bind images that only the hub has.
-	CannotPin string
 }
 
 // Pin is the decision about a reference.

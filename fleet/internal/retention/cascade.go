@@ -33,13 +33,6 @@ func ofOperator(o wire.Object) bool {
 // IsCustom reports whether an object is the custom resource of an operator.
 func IsCustom(o wire.Manifest) bool { return ofOperator(idOf(o)) }
 
-// NeedsByName reports whether Needed guesses what o needs from the names in its spec, which sites below
-// wire.CapabilityVerdict do not.
-func NeedsByName(o wire.Manifest) bool {
-	w, ok := workloadOf(o)
-	return ok && w.byName
-}
-
 // operandOf treats a custom resource as a workload. Its schema is unknown, so any string in its spec may name the
 // Secret with a database's password.
 func operandOf(o wire.Manifest) (w *workload, ok bool) {
@@ -47,7 +40,7 @@ func operandOf(o wire.Manifest) (w *workload, ok bool) {
 	if !ofOperator(id) {
 		return nil, false
 	}
-	w = &workload{namespace: id.Namespace, names: map[wire.Object]bool{}, byName: true}
+	w = &workload{namespace: id.Namespace, names: map[wire.Object]bool{}}
 	for values := []any{o["spec"]}; len(values) > 0; values = values[1:] {
 		switch v := values[0].(type) {
 		case map[string]any:

@@ -54,7 +54,6 @@ type workload struct {
 	// account is set once the pods' ServiceAccount is among the needed objects. The bindings of an account that the app
 	// still has are deleted, because a release that drops a binding means to revoke those rights.
 	account string
-	byName  bool // see operandOf
 }
 
 func workloadOf(o wire.Manifest) (w *workload, ok bool) {

@@ -48,7 +48,7 @@ type ClientConfig struct {
 	// Online is called when a session begins, with a context that ends with it.
 	Online func(ctx context.Context)
 	// Dialed, if set, is called before a session carries requests. conn leads to the hub or its proxy, and must not be
-	// read or written. address is the site's as the hub sees it; an older hub leaves it empty.
+	// read or written. address is the site's as the hub sees it.
 	Dialed func(conn net.Conn, address string)
 	// Server may be shared by many clients in one process. The client makes its own when it is nil.
 	Server *Server

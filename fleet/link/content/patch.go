@@ -25,22 +25,12 @@ type Patcher struct {
 func NewPatcher(store *Store) *Patcher { return &Patcher{store: store, deltas: newFrames(4 << 20)} }
 
 // Make returns the patch that brings a site which has reported these apps to want; both lists are in the order of names. seal adds the
-// secrets to want, and signs it. There is no patch, and seal is rarely called, when apps come or go, no bundle changes, or too much does.
+// secrets to want, and signs it. The patch leaves out the secrets of an app whose bundle stays. There is a patch even if no bundle changes, because
+// a generation may only change an app's Activation. There is none, and seal is rarely called, when apps come or go, or too much changes.
 // Errors are those of seal.
 func (p *Patcher) Make(reported []wire.AppStatus, want *wire.Desired, seal func() (wire.Envelope, error)) (*wire.Patch, error) {
-	return p.make(reported, want, seal, false)
-}
-
-// MakeKeepingSecrets is Make for a site that reads wire.Patch.KeepSecrets, and a seal that returns the same secrets as
-// before for an app whose bundle stays. The patch leaves those out. There is a patch even if no bundle changes, because
-// such a site gets new generations that only change an app's Activation.
-func (p *Patcher) MakeKeepingSecrets(reported []wire.AppStatus, want *wire.Desired, seal func() (wire.Envelope, error)) (*wire.Patch, error) {
-	return p.make(reported, want, seal, true)
-}
-
-func (p *Patcher) make(reported []wire.AppStatus, want *wire.Desired, seal func() (wire.Envelope, error), keepSecrets bool) (*wire.Patch, error) {
 	deltas := p.between(reported, want.Apps)
-	if deltas == nil || len(deltas) == 0 && !keepSecrets {
+	if deltas == nil {
 		return nil, nil
 	}
 	env, err := seal()
@@ -52,7 +42,7 @@ func (p *Patcher) make(reported []wire.AppStatus, want *wire.Desired, seal func(
 	for _, a := range want.Apps {
 		switch _, changes := deltas[a.Name]; {
 		case len(a.Secrets) == 0:
-		case keepSecrets && !changes:
+		case !changes:
 			patch.KeepSecrets = true
 		default:
 			patch.Secrets[a.Name] = a.Secrets

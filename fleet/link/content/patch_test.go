@@ -62,7 +62,6 @@ func TestPatchOfOneImage(t *testing.T) {
 		t.Errorf("%d bytes, %v: %s", len(text), err, text)
 	}
 	t.Logf("%d bytes", len(text))
-	b.have.Apps[1].Secrets, b.have.Apps[2].Secrets, b.want.Apps[2].Secrets = []byte("gone"), []byte("sealed"), []byte("sealed anew")
 	if got, err := b.apply(b.welcome(t)); err != nil || !reflect.DeepEqual(got, &b.want) {
 		t.Fatalf("the site makes %+v of it: %v", got, err)
 	}
@@ -78,10 +77,7 @@ func TestPatchLeavesOutSecretsThatStay(t *testing.T) {
 		b.want.Apps[i].Secrets = b.have.Apps[i].Secrets
 	}
 	b.want.Apps[0].Secrets = []byte("sealed for the new bundle")
-	if b.welcome(t).Patch != nil {
-		t.Error("a site that cannot keep secrets gets a patch, although they do not fit")
-	}
-	patch, err := content.NewPatcher(b.hub).MakeKeepingSecrets(b.reported, &b.want, func() (wire.Envelope, error) {
+	patch, err := content.NewPatcher(b.hub).Make(b.reported, &b.want, func() (wire.Envelope, error) {
 		return wire.SealDesired(&b.want, b.key)
 	})
 	if err != nil || patch == nil || len(patch.Secrets) != 1 {
@@ -101,7 +97,7 @@ func TestPatchOfAnActivation(t *testing.T) {
 	b := newBump(t)
 	b.want.Apps[0] = b.have.Apps[0]
 	b.have.Apps[0].Activation = wire.ActivateQueued
-	patch, err := content.NewPatcher(b.hub).MakeKeepingSecrets(b.reported, &b.want, func() (wire.Envelope, error) {
+	patch, err := content.NewPatcher(b.hub).Make(b.reported, &b.want, func() (wire.Envelope, error) {
 		return wire.SealDesired(&b.want, b.key)
 	})
 	if err != nil || patch == nil {
@@ -116,10 +112,9 @@ func TestNoPatch(t *testing.T) {
 	for name, change := range map[string]func(*bump){
 		"an app goes":            func(b *bump) { b.want.Apps = b.want.Apps[:29] },
 		"an app is renamed":      func(b *bump) { b.want.Apps[29].Name = "other" },
-		"no bundle changes":      func(b *bump) { b.want.Apps[0] = b.have.Apps[0] },
 		"much changes":           func(b *bump) { b.change(t, bundle(1000, "2")) },
 		"a bundle is very long":  func(b *bump) { b.change(t, make([]byte, 5<<20)) },
-		"secrets are long":       func(b *bump) { b.want.Apps[1].Secrets = make([]byte, wire.MaxHello) },
+		"secrets are long":       func(b *bump) { b.want.Apps[0].Secrets = make([]byte, wire.MaxHello) },
 		"the old bundle is gone": func(b *bump) { b.reported[0].Wanted = wire.DigestOf(nil) },
 		"the site names none":    func(b *bump) { b.reported[0].Wanted = "" },
 	} {

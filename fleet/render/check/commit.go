@@ -44,7 +44,6 @@ type Site struct {
 	Labels    map[string]string
 	Cohorts   []string
 	TimeZone  string
-	Level     *int // the capability level; nil is that of this binary
 	Adopted   bool // a cluster that atoll does not run
 	Nodes     int  // 0 if unknown
 	NodeSizes []NodeSize
@@ -105,9 +104,6 @@ func (c *Commit) platformObjects(group, kind string) (all []*Object) {
 	}
 	return all
 }
-
-// lacksIngress reports whether a site's atoll has no ingress controller.
-func (s *Site) lacksIngress() bool { return s.Level != nil && *s.Level < wire.CapabilityTraffic }
 
 // allValues returns a value for each variable of the app.
 func (a SiteApp) allValues() manifest.Values { return a.Variant.WithSamples(a.Values) }

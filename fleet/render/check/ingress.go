@@ -21,7 +21,7 @@ func namesOtherClass(o placed) bool {
 
 // warnOfIngresses predicts which controller serves each Ingress of a site. An IngressClass is the sign of another
 // controller: every current one brings a class.
-func (c *Commit) warnOfIngresses(s *Site, objects []placed) {
+func (c *Commit) warnOfIngresses(_ *Site, objects []placed) {
 	controllers := map[string]string{annotation.Class: annotation.Controller} // by class
 	foreign := false
 	if c.Platform != nil && slices.ContainsFunc(objects, namesOtherClass) {
@@ -51,18 +51,15 @@ func (c *Commit) warnOfIngresses(s *Site, objects []placed) {
 		case !known && !annotation.Adoptable(class):
 			c.warnOf(o.NamedFinding([]string{"spec", "ingressClassName"}, fmt.Sprintf("no app of the site brings the IngressClass %q", class),
 				fmt.Sprintf("use one of %q, or %s", classes, ByPlatform(c.Fleet.Owner, "add that controller as an app"))))
-		case s.lacksIngress() && class != annotation.Class: // with that class, the renderer holds the app back
-			c.warnOf(o.NamedFinding(nil, "nothing serves it at sites whose atoll has no ingress controller yet",
-				"upgrade those sites first, or set ingressClassName: "+annotation.Class+" so that the app waits for their upgrade"))
 		default:
-			c.warnOfAnnotations(s, o.Object)
+			c.warnOfAnnotations(o.Object)
 			c.checkOverflow(o, objects)
 			c.warnOfWebPorts(o.Object, objects)
 		}
 	}
 }
 
-func (c *Commit) warnOfAnnotations(s *Site, ingress *Object) {
+func (c *Commit) warnOfAnnotations(ingress *Object) {
 	var annotations map[string]string
 	if !manifest.Convert(ingress.metadata()["annotations"], &annotations) {
 		return // the schema check reports that
@@ -75,15 +72,7 @@ func (c *Commit) warnOfAnnotations(s *Site, ingress *Object) {
 			annotations[key] = strings.ReplaceAll(value, "$${", "${")
 		}
 	}
-	options, findings := annotation.Parse(annotations)
-	if options.ClientCert.Enabled() && s.Level != nil && *s.Level < wire.CapabilitySearch {
-		c.warnOf(ingress.NamedFinding(nil, "is not served at sites whose atoll cannot check client certificates yet, "+
-			"and other Ingresses of its hosts stay open there", ByPlatform(c.Fleet.Owner, "upgrade those sites first")))
-	}
-	if annotation.Authenticates(annotations) && s.Level != nil && *s.Level < wire.CapabilityTrade {
-		c.warnOf(ingress.NamedFinding(nil, "is not served at sites whose atoll has no authentication for Ingresses yet",
-			ByPlatform(c.Fleet.Owner, "upgrade those sites first")))
-	}
+	_, findings := annotation.Parse(annotations)
 	for _, f := range findings {
 		if f.BadValue && varies[f.Key] && slices.Contains(annotation.Supported(), f.Key) {
 			continue // the value differs from site to site

@@ -6,7 +6,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/prose"
@@ -51,19 +50,18 @@ func (c *ownersCheck) warnOfSharedNamespaces() {
 
 // warnOfWideAntiAffinity names the sites whose scheduler applies a team's anti-affinity to everybody's pods.
 func (c *ownersCheck) warnOfWideAntiAffinity() {
-	unranked := slices.DeleteFunc(slices.Clone(c.Sites), (*Site).ranksOwners)
+	adopted := slices.DeleteFunc(slices.Clone(c.Sites), func(s *Site) bool { return !s.Adopted })
 	for _, v := range c.Variants {
-		if len(unranked) == 0 || !c.concerns(v.App.Team) {
+		if len(adopted) == 0 || !c.concerns(v.App.Team) {
 			continue
 		}
 		for _, o := range v.all() {
 			for _, p := range team.WideAntiAffinity(&v.App.Team.Team, &unstructured.Unstructured{Object: o.Data}) {
-				sites := slices.DeleteFunc(slices.Clone(unranked), func(s *Site) bool {
+				sites := slices.DeleteFunc(slices.Clone(adopted), func(s *Site) bool {
 					return !slices.ContainsFunc(s.Apps, func(a SiteApp) bool { return a.Variant == v })
 				})
-				if where := atUnranked(sites); where != "" {
-					c.warnOf(o.NamedFinding(p.Path, "can keep other owners' pods off a node "+where,
-						"upgrade the older sites, or in the team's app "+p.Try))
+				if where := inAdopted(sites); where != "" {
+					c.warnOf(o.NamedFinding(p.Path, "can keep other owners' pods off a node "+where, "in the team's app "+p.Try))
 				}
 			}
 		}
@@ -86,24 +84,19 @@ func (c *ownersCheck) warnOfJointCapacity() {
 	}
 }
 
-// ranksOwners reports whether a site does what wire.CapabilityOwners describes. An adopted cluster has its own
-// scheduler, load balancer and storage.
-func (s *Site) ranksOwners() bool {
-	return !s.Adopted && (s.Level == nil || *s.Level >= wire.CapabilityOwners)
-}
-
-// atUnranked names those of the sites that do not rank owners, or returns "". Sites without teams' apps do not count.
-func atUnranked(sites []*Site) string {
+// inAdopted names the adopted clusters among sites, or returns "". They have their own scheduler, load balancer and
+// storage, which do not rank owners.
+func inAdopted(sites []*Site) string {
 	var names []string
 	for _, s := range sites {
-		if !s.ranksOwners() && (s.Level == nil || *s.Level >= wire.CapabilityTeams) {
+		if s.Adopted {
 			names = append(names, s.Name)
 		}
 	}
 	if len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("at %s of version 0.4 or in an adopted cluster (%s)", prose.Count(len(names), "site"), some(names))
+	return fmt.Sprintf("in %s (%s)", prose.Count(len(names), "adopted cluster"), some(names))
 }
 
 func onSites(sites []*Site) string {

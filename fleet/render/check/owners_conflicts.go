@@ -140,8 +140,8 @@ func (c *ownersCheck) report(found conflict, sites []*Site) {
 		return
 	}
 	withPlatform := found.grant == nil && (c.pusher == nil || theirs.app.Team == nil)
-	if older := atUnranked(sites); older != "" && withPlatform && (mine.port.number != 0 || mine.host != "") {
-		text += "; " + older + " the first to arrive keeps it, and an upgrade from 0.4 gives it to the platform"
+	if adopted := inAdopted(sites); adopted != "" && withPlatform && (mine.port.number != 0 || mine.host != "") {
+		text += "; " + adopted + " the first to arrive keeps it"
 	}
 	c.warnOf(mine.NamedFinding(mine.at, text, try))
 }

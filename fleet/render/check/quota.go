@@ -65,8 +65,8 @@ func (c *ownersCheck) warnOfQuota(t *repo.Team) {
 	}
 	for _, e := range slices.SortedFunc(maps.Keys(sites), func(a, b excess) int { return cmp.Compare(a.text, b.text) }) {
 		text := onSites(sites[e]) + ", " + e.text
-		if older := atUnranked(sites[e]); older != "" && e.snapshots {
-			text += "; snapshots do not count " + older
+		if adopted := inAdopted(sites[e]); adopted != "" && e.snapshots {
+			text += "; snapshots do not count " + adopted
 		}
 		c.warn(fmt.Sprintf("%s\n  try: %s, or raise teams.%s.quota in the platform's %s", text, e.try, t.Name, repo.FleetFile))
 	}

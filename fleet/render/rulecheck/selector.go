@@ -21,8 +21,6 @@ type Site struct {
 	Name     string
 	Labels   labels.Set
 	TimeZone string
-	// NoAppWindows means that the site is below wire.CapabilityAppWindows.
-	NoAppWindows bool
 }
 
 // Selector says that a selector matches none of the sites and names the near miss, or that it misses sites only by

@@ -27,22 +27,10 @@ func Window(w *api.Window, sites []Site, now time.Time) (warnings []string) {
 	}
 	selector := selectorOf(w)
 	var noZone int
-	var older []string
 	for _, site := range sites {
 		if site.TimeZone == "" && selector.Matches(site.Labels) {
 			noZone++
 		}
-		if site.NoAppWindows && selector.Matches(site.Labels) {
-			older = append(older, site.Name)
-		}
-	}
-	if len(older) > 0 && len(w.Spec.Apps)+len(w.Spec.ExceptApps) > 0 {
-		effect := "binds all apps"
-		if w.Spec.Kind == api.KindWindow {
-			effect = "binds all apps or does not open"
-		}
-		slices.Sort(older)
-		warn("%s at %s before version 0.5 (%s); upgrade atoll there", effect, prose.Count(len(older), "site"), prose.Some(older, 3))
 	}
 	if text := Selector(selector, sites); text != "" && w.Spec.Selector != nil {
 		warn("%s", text)

@@ -43,11 +43,6 @@ const OwnHost = "$host"
 // Enabled reports whether requests must be authenticated.
 func (a Auth) Enabled() bool { return a.Secret != "" || a.URL.Host != "" }
 
-// Authenticates reports whether annotations ask for authentication, even if their values are still templates.
-func Authenticates(annotations map[string]string) bool {
-	return Value(annotations, nginx+"auth-type")+Value(annotations, nginx+"auth-url") != ""
-}
-
 // Variables lists the nginx variables that the URLs of external authentication may contain.
 func Variables() []string {
 	return []string{"$host", "$http_host", "$best_http_host", "$scheme", "$pass_access_scheme", "$request_uri",

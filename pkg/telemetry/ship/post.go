@@ -54,12 +54,6 @@ func post(ctx context.Context, hub Hub, batches []telemetry.Batch) ([]telemetry.
 	case http.StatusNotFound:
 		return nil, remedy.Wrap(errors.New("the hub does not know telemetry"), "upgrade the hub")
 	}
-	if response.StatusCode == http.StatusBadRequest && batches[0].Stream == telemetry.MQTT {
-		return nil, remedy.Wrap(errors.New("the hub does not know MQTT forwarding"), "upgrade the hub")
-	}
-	if response.StatusCode == http.StatusBadRequest && batches[0].Stream == telemetry.Audit {
-		return nil, remedy.Wrap(errors.New("the hub does not know audit logs"), "upgrade the hub")
-	}
 	var problem struct{ Detail string }
 	_ = answer.Decode(&problem) // the status says enough
 	return nil, fmt.Errorf("the hub answers with status %d: %.300s", response.StatusCode, problem.Detail)

@@ -160,23 +160,10 @@ func (s *Shipper) Send(ctx context.Context) {
 		}
 	}
 	for len(r.todo) > 0 && ctx.Err() == nil && s.cfg.Now().Sub(began) < Period(settings) {
-		for _, batches := range requestsOf(s.gather(ctx, r)) {
+		if batches := s.gather(ctx, r); len(batches) > 0 {
 			s.deliver(ctx, r, batches)
 		}
 	}
-}
-
-// requestsOf separates the audit logs, because a hub up to 0.4 refuses a whole request for one such batch.
-func requestsOf(batches []telemetry.Batch) [][]telemetry.Batch {
-	var audit, others []telemetry.Batch
-	for _, b := range batches {
-		if b.Stream == telemetry.Audit {
-			audit = append(audit, b)
-		} else {
-			others = append(others, b)
-		}
-	}
-	return slices.DeleteFunc([][]telemetry.Batch{audit, others}, func(request []telemetry.Batch) bool { return request == nil })
 }
 
 // gather takes the batches of one request from the front of the round.
@@ -199,7 +186,7 @@ func (s *Shipper) gather(ctx context.Context, r *round) (batches []telemetry.Bat
 		}
 		b.Node, b.Stream = q.node, q.stream // a node speaks only for itself
 		cost := len(b.Data) + len(b.Node) + batchOverheadBytes
-		if len(batches) == 0 || (b.Stream == telemetry.Audit && batches[len(batches)-1].Stream != b.Stream) {
+		if len(batches) == 0 {
 			cost += requestOverheadBytes
 		}
 		if !s.budget.take(int64(cost), r.settings.BytesPerDay, s.cfg.Now()) {

@@ -102,7 +102,7 @@ type List struct {
 	Alerts []Alert `json:"alerts"`
 	// Receivers is how many there are. With none, nobody is notified.
 	Receivers int `json:"receivers"`
-	// Filtered confirms that a Query was applied. An older hub ignores one.
+	// Filtered confirms that a Query was applied.
 	Filtered bool `json:"filtered,omitempty"`
 	// ReadOnly has the IDs of the alerts that the user may not acknowledge.
 	ReadOnly []string `json:"readOnly,omitempty"`

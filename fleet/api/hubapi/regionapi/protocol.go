@@ -72,13 +72,12 @@ type Steering struct {
 	// Resumed are the apps whose inherited stop a user has lifted at the parent.
 	Resumed   []string `json:"resumed,omitempty"`
 	Overrides []Scope  `json:"overrides,omitempty"`
-	// Rollouts names, by app, the parent's rollout that brought the app as the commit has it. Only parents before 0.5
-	// leave it nil.
+	// Rollouts names, by app, the parent's rollout that brought the app as the commit has it. It is never nil.
 	Rollouts map[string]string `json:"rollouts,omitzero"`
 	// Earlier are further stops, of content that the commit no longer has. The rollout of such content stays active in a
-	// region while its successor is queued. Regions before 0.5 would apply these stops to the successor.
+	// region while its successor is queued.
 	Earlier []Stop `json:"earlier,omitempty"`
-	// Retries are users' requests to try rolled-back releases again. Regions before 0.5 ignore them.
+	// Retries are users' requests to try rolled-back releases again.
 	Retries []Retry `json:"retries,omitempty"`
 }
 
@@ -125,12 +124,12 @@ type Scope struct {
 
 // Covers reports whether a region's rollout has an app of the scope. Each hub groups apps into rollouts by itself.
 func (s Scope) Covers(r *Rollout) bool {
-	if r.Release != "" && (r.Release < s.From || (s.Before != "" && r.Release >= s.Before)) {
+	if r.Release < s.From || (s.Before != "" && r.Release >= s.Before) {
 		return false
 	}
 	if len(s.Apps) > 0 {
 		return slices.ContainsFunc(r.Apps, func(app string) bool {
-			return slices.Contains(s.Apps, app) && (r.Release == "" || r.Release > s.After[app])
+			return slices.Contains(s.Apps, app) && r.Release > s.After[app]
 		})
 	}
 	return r.CatchAll || slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Except, app) })
@@ -174,9 +173,9 @@ type State struct {
 // Rollout is one of a region's rollouts.
 type Rollout struct {
 	Name    string   `json:"name"`
-	Release string   `json:"release,omitempty"` // regions before 0.5 send none, and only the newest release's rollouts
-	Apps    []string `json:"apps,omitempty"`    // that it changes and still owns
-	// CatchAll marks a rollout without apps. Before 0.5, it marks one that also has every unchanged app.
+	Release string   `json:"release,omitempty"`
+	Apps    []string `json:"apps,omitempty"` // that it changes and still owns
+	// CatchAll marks a rollout without apps.
 	CatchAll bool `json:"catchAll,omitempty"`
 
 	State            string         `json:"state"`

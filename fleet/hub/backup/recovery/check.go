@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/route"
@@ -84,7 +85,8 @@ func (s *Service) check(ctx context.Context, r *record, q hubapi.NewRecovery, so
 	case source.adopted:
 		return notRunByAtoll(r.From)
 	case source.capability < wire.CapabilityVolumes && r.From == r.Site:
-		return tooOld(r.From, source, "it has no backups and would not stop its apps")
+		return refuse(fmt.Errorf("%s runs atoll 0.1, which has no backups and would not stop its apps", r.From),
+			"upgrade atoll on %s; a site that is lost already can only be restored from its snapshot, with `atoll snapshot restore`", r.From)
 	case len(r.Ticket) == 0 && !q.Empty:
 		return refuse(fmt.Errorf("the hub knows no backup of %s", r.From),
 			"turn on spec.backups in the SiteSettings of %s and wait for a backup, or add --empty to start the apps without their data", r.From)
@@ -125,11 +127,6 @@ func notRunByAtoll(name string) error {
 		"use that cluster's own backup tools; restore and failover need sites that atoll runs")
 }
 
-func tooOld(name string, st site, consequence string) error {
-	return refuse(fmt.Errorf("%s has capability level %d, and disaster recovery needs level %d: %s", name, st.capability, wire.CapabilityVolumes, consequence),
-		"upgrade atoll on %s; a site that is lost already can only be restored from its snapshot, with `atoll snapshot restore`", name)
-}
-
 func (s *Service) checkTarget(ctx context.Context, r *record, records []*record) error {
 	row, err := s.cfg.Sites.Get(ctx, r.To)
 	if errors.Is(err, sites.ErrNotFound) {
@@ -147,10 +144,10 @@ func (s *Service) checkTarget(ctx context.Context, r *record, records []*record)
 		return refuse(fmt.Errorf("%s is not connected", r.To), "choose another site: atoll fleet site list --phase Connected")
 	case target.adopted:
 		return notRunByAtoll(r.To)
-	case target.capability < wire.CapabilityVolumes:
-		return tooOld(r.To, target, "it cannot restore volumes")
 	case r.To == r.Site:
 		return nil
+	case target.capability < wire.OldestCapability:
+		return refuse(fmt.Errorf("%s: %s", r.To, api.OutdatedCause), "choose another site")
 	}
 	present, err := s.apps(ctx, &record{Recovery: hubapi.Recovery{Site: r.To, To: r.To}})
 	if err != nil {

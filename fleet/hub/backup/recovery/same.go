@@ -62,8 +62,8 @@ func differences(old *api.SiteNodeSettings, target site, appsRun bool) (warnings
 	if old == nil || now == nil {
 		return nil
 	}
-	if target.capability < wire.CapabilityTrade {
-		return []string{"the new nodes have an older atoll, which does not report whether their virtual IP and allow list are the same"}
+	if target.capability < wire.OldestCapability {
+		return []string{"the new nodes have an older atoll, which may not report all settings: compare them with the old ones by hand"}
 	}
 	if appsRun && old.VirtualIP != "" && now.VirtualIP != old.VirtualIP {
 		warnings = append(warnings, fmt.Sprintf("the virtual IP was %s and is now %s, so clients of the old address cannot connect; "+
@@ -71,14 +71,14 @@ func differences(old *api.SiteNodeSettings, target site, appsRun bool) (warnings
 	}
 	for _, name := range wire.ReportedFlags() {
 		was, is, level := old.Flags[name], now.Flags[name], wire.FlagCapability(name)
-		unreported := level > target.capability || (level > wire.CapabilityTrade && was == "")
+		unreported := level > wire.CapabilityTrade && was == "" // the old servers may have had an older atoll
 		if was != is && name != "vip" && !unreported {
 			warnings = append(warnings, fmt.Sprintf("%s was %s on the old servers and is %s on the new ones", name, cmp.Or(was, "not set"), cmp.Or(is, "not set")))
 		}
 	}
 	for _, name := range old.Unclear {
 		if old.Flags[name]+now.Flags[name] == "" && !slices.Contains(now.Unclear, name) &&
-			wire.FlagCapability(name) == wire.CapabilityVerdict && target.capability >= wire.CapabilityVerdict {
+			wire.FlagCapability(name) == wire.CapabilityVerdict {
 			warnings = append(warnings, name+" was set on the old servers and is not set on the new ones")
 		}
 	}
@@ -96,7 +96,7 @@ func (r *record) conclude(target site, now time.Time) {
 	r.warn(target, true)
 	t := target.trade
 	switch {
-	case r.To != r.Site || t == nil || target.capability < wire.CapabilityTrade:
+	case r.To != r.Site || t == nil:
 		r.enter(hubapi.Done)
 	case now.Sub(r.Healthy) < verdictLag:
 		r.Text, r.Failing = "the apps are healthy; waiting for the trade checks", false

@@ -64,9 +64,11 @@ func TestARestoreEndsWhenTheSiteTrades(t *testing.T) {
 
 func TestARestoreDoesNotWaitForAVerdictThatCannotCome(t *testing.T) {
 	for name, end := range map[string]func(*world){
-		"an older site": func(w *world) { w.set("a", func(s *api.SiteStatus) { s.Capability = wire.CapabilityCarry }) },
-		"no apps":       func(w *world) { w.verdict(wire.Trade{State: wire.TradeUnknown, Cause: wire.CauseNoApps}) },
-		"cancelled":     func(w *world) { w.cancel(hubapi.Restore) },
+		"an older site": func(w *world) {
+			w.set("a", func(s *api.SiteStatus) { s.Capability, s.Trade = wire.CapabilityRemote, nil })
+		},
+		"no apps":   func(w *world) { w.verdict(wire.Trade{State: wire.TradeUnknown, Cause: wire.CauseNoApps}) },
+		"cancelled": func(w *world) { w.cancel(hubapi.Restore) },
 	} {
 		w := newWorld(t)
 		w.verdict(wire.Trade{State: wire.CannotTrade})

@@ -113,7 +113,7 @@ func (d *decider) choose(ctx context.Context, q pinning.Request, out *decision) 
 		return lookup{run: func(ctx context.Context) { d.review(ctx, q, out) }}, nil
 	}
 	hosted := d.Store.Hosts(q.Reference)
-	unpinned, servesErr := d.whyUnpinned(ctx, q, hosted || old.Digest != "")
+	unpinned, servesErr := d.whyUnpinned(ctx, q)
 	mustSign := d.policy.Requires(q.Reference) || d.policyErr != nil
 	if unpinned != "" && !mustSign {
 		out.note = unpinned
@@ -163,7 +163,7 @@ func (s *Service) isForeign(team, image string) bool {
 }
 
 // whyUnpinned returns why sites pull a reference as written, or "" if the hub can serve it.
-func (d *decider) whyUnpinned(ctx context.Context, q pinning.Request, mustPin bool) (string, error) {
+func (d *decider) whyUnpinned(ctx context.Context, q pinning.Request) (string, error) {
 	if q.Preloaded {
 		return "preloaded: its pull policy is Never", nil
 	}
@@ -177,8 +177,6 @@ func (d *decider) whyUnpinned(ctx context.Context, q pinning.Request, mustPin bo
 		return "not served by the hub to team " + q.Team + ": sites pull it from its registry", nil
 	case !served:
 		return "not served by the hub: sites pull it from its registry", nil
-	case q.CannotPin != "" && !mustPin:
-		return "not through the hub: " + q.CannotPin, nil
 	}
 	return "", nil
 }

@@ -232,12 +232,8 @@ func TestOlderSiteIsHeldBackFromHostedImagesOnly(t *testing.T) {
 	w.image(w.origin, "db", "1", "amd64", "b")
 	w.app("till", "", "hub.test/till:1")
 	w.app("db", "", "UPSTREAM/db:1")
-	w.write("chart/app.yaml", "")
-	w.write("chart/Chart.yaml", "apiVersion: v2\nname: chart\nversion: 1.0.0")
-	w.write("chart/templates/m.yaml", deployment("chart", `image: UPSTREAM/db:1, args: ["{{ randAlphaNum 9 }}"]`))
-	contains(t, w.push(), "app till stays as it is on 1 site (old): the site needs an upgrade", "to fetch images from the hub",
-		"sites render this chart, and some of them need an upgrade")
-	if w.at("old", "db").Unfit+w.at("old", "chart").Unfit+w.at("north", "till").Unfit != "" {
+	contains(t, w.push(), "app till stays as it is on 1 site (old): the site needs an upgrade")
+	if w.at("old", "db").Unfit+w.at("north", "till").Unfit != "" {
 		t.Errorf("more is held back: %v", w.last.Sites)
 	}
 	contains(t, w.text("old", "db"), "/db:1@sha256:")

@@ -11,7 +11,6 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi"
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/backup/recovery"
 	"github.com/atollhq/atoll/fleet/hub/route"
 	"github.com/atollhq/atoll/fleet/hub/sites"
@@ -42,9 +41,8 @@ func obstacle(k known) error {
 		return refuse(fmt.Errorf("%s is replacing its keys", k.name), "finish the rekey first")
 	case !k.identity.Revoked.IsZero():
 		return refuse(fmt.Errorf("%s is revoked: %s", k.name, k.identity.Reason), "enrol the site again first")
-	case st.Capability < wire.CapabilityRuns:
-		return refuse(fmt.Errorf("%s has capability level %d, and a move needs level %d", k.name, st.Capability, wire.CapabilityRuns),
-			"upgrade atoll on the site")
+	case st.Outdated():
+		return refuse(fmt.Errorf("%s: %s", k.name, api.OutdatedCause), api.OutdatedRemedy)
 	}
 	switch d := operation.Decide(operation.Move, sitefacts.Busy(k.row), 0); {
 	case d.Fact == operation.MixedVersions: // an older server could not read the identity once it leads

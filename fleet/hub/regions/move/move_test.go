@@ -281,7 +281,7 @@ func TestRefusals(t *testing.T) {
 	m, healthy := command(t, old, next), old.site()
 	for want, change := range map[string]func(*api.Site){
 		"is an adopted cluster":    func(row *api.Site) { row.Status.Adopted = true },
-		"has capability level 10":  func(row *api.Site) { row.Status.Capability = wire.CapabilityDevices },
+		"atoll is older than 0.6":  func(row *api.Site) { row.Status.Capability = wire.OldestCapability - 1 },
 		"different versions":       func(row *api.Site) { row.Status.Nodes = []api.SiteNode{{Name: "n2", Role: "server", Atoll: "older"}} },
 		"takes part in a recovery": func(row *api.Site) { row.Status.Recovery = &api.SiteRecovery{Guests: []string{"store-8"}} },
 		"is updating its hosts":    func(row *api.Site) { row.Status.HostUpdate = &api.SiteHostUpdate{ID: "1", Since: &metav1.Time{}} },

@@ -1,7 +1,6 @@
 package parent
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -28,8 +27,7 @@ func (p *Parent) Admit(ctx context.Context, object, old runtime.Object) error {
 	case *api.Rollout:
 		if before, ok := old.(*unstructured.Unstructured); ok {
 			was, _, _ := unstructured.NestedInt64(before.Object, "spec", "promote") // 0 if the field is absent
-			undo, _, _ := unstructured.NestedString(before.Object, "spec", "undo")
-			return cmp.Or(p.admitPromotion(o, int(was)), p.admitUndo(ctx, o, undo))
+			return p.admitPromotion(o, int(was))
 		}
 	case *api.Window, *api.Cohort:
 		records, err := p.records(ctx)

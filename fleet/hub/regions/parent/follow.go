@@ -111,6 +111,9 @@ func (f *follower) sync(ctx context.Context) (more bool, err error) {
 	if report.Version != regionapi.Version || (report.First && report.State == nil) || max(len(report.Rows), len(report.Gone)) > regionapi.MaxRows {
 		return false, errors.New("the region's report does not follow this hub's protocol")
 	}
+	if report.State != nil && len(report.State.Rollouts) > 0 && report.State.Rollouts[0].Release == "" {
+		return false, errors.New("the region's atoll is older than " + wire.OldestRelease + ": upgrade its hub")
+	}
 	if f.sent = request.Order; request.Order == nil && !report.First { // a region that has restarted needs the order again
 		f.sent = order
 	}
@@ -166,7 +169,7 @@ func (f *follower) take(ctx context.Context, report *regionapi.Report) error {
 		f.cfg.Changed()
 		loop.Wake(f.wakes)
 	}
-	// Other replicas decide about an undo by the stored rollouts.
+	// The next leader starts from the stored report.
 	sameRollouts := last.State.Release == before.State.Release && len(last.State.Rollouts) == len(before.State.Rollouts)
 	if sameRollouts && time.Since(f.saved) < saveEvery {
 		return nil

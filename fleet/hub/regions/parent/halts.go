@@ -46,8 +46,7 @@ func (all releases) halts(o *assignment.Rollout, own string, one *regionapi.Roll
 	})
 }
 
-// failedAppsIn lists the apps for which a region has stopped its part of o. An undo, and a halt in a region before 0.5,
-// are about all apps.
+// failedAppsIn lists the apps for which a region has stopped its part of o. An undo is about all apps.
 func failedAppsIn(all releases, o *assignment.Rollout, r *region) (apps []string) {
 	for i := range r.State.Rollouts {
 		switch one := &r.State.Rollouts[i]; {

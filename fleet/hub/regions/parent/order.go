@@ -82,7 +82,7 @@ func steeringFor(all releases, r *region, release string) regionapi.Steering {
 		if !o.IsActive() && !stoppedEdit {
 			continue
 		}
-		if o.Spec.Override && o.Spec.Release <= release { // regions before 0.5 ignore From
+		if o.Spec.Override && o.Spec.Release <= release {
 			s.Overrides = append(s.Overrides, all.scope(o, o.Apps))
 		}
 		if at, ok := o.Spec.Retries[api.RetryAll]; ok && o.Spec.Release <= release {

@@ -148,20 +148,3 @@ func (p *Parent) storedReport(ctx context.Context, name string) (last lastReport
 	}
 	return last, nil
 }
-
-// lastKnown is snapshot for any replica. One that does not lead goes by the stored reports.
-func (p *Parent) lastKnown(ctx context.Context) ([]region, error) {
-	regions, _ := p.snapshot()
-	if len(regions) > 0 {
-		return regions, nil
-	}
-	records, err := p.records(ctx)
-	for _, rec := range records {
-		last, err := p.storedReport(ctx, rec.Name)
-		if err != nil {
-			return nil, err
-		}
-		regions = append(regions, region{record: rec, lastReport: last})
-	}
-	return regions, err
-}

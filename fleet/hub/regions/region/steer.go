@@ -62,10 +62,10 @@ func strongest(s regionapi.Steering, r *regionapi.Rollout) (found regionapi.Stop
 			continue
 		}
 		spared := stop.SparesDone && r.State == api.RolloutDone
-		if stop.From == "" && stop.After == nil && r.Release != "" { // a stop of a later release, or the catch-all of a parent before 0.5
+		if stop.From == "" && stop.After == nil { // a stop of a later release, or the catch-all of a stored rollout of 0.4
 			spared = spared || r.Release <= stop.To.Name || (stop.Kind == regionapi.Hold && len(stop.Apps) == 0 && r.State == api.RolloutDone)
 		}
-		if stop.Kind == regionapi.Undo && s.Rollouts != nil && !undoesAll(s, r) {
+		if stop.Kind == regionapi.Undo && !undoesAll(s, r) {
 			stop.Kind = regionapi.Hold // until the release arrives that separates the apps
 		}
 		if !spared && slices.Index(order, stop.Kind) > slices.Index(order, found.Kind) {
@@ -99,14 +99,10 @@ func steer(before *api.Rollout, r *regionapi.Rollout, s regionapi.Steering, rele
 	}
 	resumed := !slices.ContainsFunc(r.Apps, func(app string) bool { return !slices.Contains(s.Resumed, app) })
 	ordered := stop.Kind == regionapi.Hold || stop.Kind == regionapi.Undo
-	switch {
-	case ordered && s.Rollouts == nil:
-		mark(o, annotationStopAt, release)
-	case !ordered && !resumed && stoppedBefore(o, release):
+	if !ordered && !resumed && stoppedBefore(o, release) {
 		return o
-	default:
-		mark(o, annotationStopAt, "")
 	}
+	mark(o, annotationStopAt, "")
 	own := stopped(o) && was == "" && (!resumed || !repeatsStop(o))
 	to := undoTarget(o, stop, has)
 	if stop.Kind == regionapi.Undo && to == "" {

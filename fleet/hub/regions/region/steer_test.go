@@ -13,7 +13,7 @@ import (
 
 func TestTheParentLiftsOnlyItsOwnStops(t *testing.T) {
 	apply := func(o *api.Rollout, stops ...regionapi.Stop) *api.Rollout {
-		r := &regionapi.Rollout{Apps: []string{"till"}, State: api.RolloutRunning}
+		r := &regionapi.Rollout{Release: "r-000003", Apps: []string{"till"}, State: api.RolloutRunning}
 		return steer(o, r, regionapi.Steering{Stops: stops}, "r-000003", func(r regionapi.Release) bool { return r.Name == "r-000001" })
 	}
 	hold, undo := regionapi.Stop{Kind: regionapi.Hold}, regionapi.Stop{Kind: regionapi.Undo, To: regionapi.Release{Name: "r-000001"}}
@@ -54,22 +54,22 @@ func TestTheRegionCapsTheCaller(t *testing.T) {
 	}
 }
 
-func TestAnOlderParentsHoldOutlastsItsNextPush(t *testing.T) {
+func TestAStoredHoldOfAParentOf04Stays(t *testing.T) {
 	apply := func(o *api.Rollout, release string, s regionapi.Steering) *api.Rollout {
 		r := &regionapi.Rollout{Release: "r-000002", Apps: []string{"till"}, State: api.RolloutRunning}
 		return steer(o, r, s, release, func(regionapi.Release) bool { return true })
 	}
 	none, hold := regionapi.Steering{}, regionapi.Steering{Stops: []regionapi.Stop{{Kind: regionapi.Hold}}}
 	held := apply(&api.Rollout{}, "r-000002", hold)
+	held.Annotations[annotationStopAt] = "r-000002"
 	for name, c := range map[string]struct {
 		got  *api.Rollout
 		hold bool
 	}{
-		"a push without the hold":         {apply(held, "r-000003", none), true},
-		"the parent's upgrade after that": {apply(held, "r-000003", regionapi.Steering{Rollouts: map[string]string{}}), true},
-		"a resume":                        {apply(held, "r-000002", none), false},
-		"a resume of the copy":            {apply(apply(held, "r-000003", hold), "r-000003", none), false},
-		"a resume of a skipped copy":      {apply(held, "r-000004", regionapi.Steering{Resumed: []string{"till"}}), false},
+		"a push without the hold":    {apply(held, "r-000003", none), true},
+		"a resume":                   {apply(held, "r-000002", none), false},
+		"a resume of the copy":       {apply(apply(held, "r-000003", hold), "r-000003", none), false},
+		"a resume of a skipped copy": {apply(held, "r-000004", regionapi.Steering{Resumed: []string{"till"}}), false},
 	} {
 		if c.got.Spec.Hold != c.hold {
 			t.Errorf("%s: %+v", name, c.got.Spec)
@@ -78,7 +78,7 @@ func TestAnOlderParentsHoldOutlastsItsNextPush(t *testing.T) {
 }
 
 func TestAParentsRetryIsPassedOnOnce(t *testing.T) {
-	o, r := &api.Rollout{}, &regionapi.Rollout{Apps: []string{"till"}}
+	o, r := &api.Rollout{}, &regionapi.Rollout{Release: "r-000002", Apps: []string{"till"}}
 	o.Annotations = map[string]string{}
 	for i, row := range []struct {
 		app    string

@@ -48,6 +48,13 @@ func (l *Link) sync(ctx context.Context, body io.Reader) (*regionapi.Report, err
 		return nil, fmt.Errorf("the parent speaks version %d of the protocol, and the region version %d: upgrade the older hub",
 			request.Version, regionapi.Version)
 	}
+	if request.Order != nil {
+		for _, steering := range request.Order.Steering {
+			if steering.Rollouts == nil {
+				return nil, fmt.Errorf("the parent's atoll is older than %s: upgrade its hub", wire.OldestRelease)
+			}
+		}
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := ctx.Err(); err != nil { // a later sync may have brought a newer order

@@ -62,6 +62,9 @@ type Catalog struct {
 	inputsMu sync.Mutex
 	inputs   map[string]inputRecord // nil until they are read
 
+	upgradesMu sync.Mutex
+	upgrades   map[string]bool // by digest, whether a bundle of the last call of UpgradeApps has a ClusterVersion
+
 	mu       sync.Mutex
 	entries  []Entry        // oldest first
 	position map[string]int // in entries, by name

@@ -59,26 +59,21 @@ func (l *Ledger) Advance(s *sites.Seat, r *Rollout, approved Assignment, content
 
 // Queue is Advance for a site that is to stage the release and wait for its turn.
 func (l *Ledger) Queue(s *sites.Seat, r *Rollout, approved Assignment, contentOf ContentReader, now time.Time) (a Assignment, ok bool, err error) {
-	if !Stages(s) {
-		return Assignment{}, false, nil
-	}
 	return l.advance(s, r, approved, contentOf, now, true)
 }
 
 func (l *Ledger) advance(s *sites.Seat, r *Rollout, approved Assignment, contentOf ContentReader, now time.Time, queue bool) (a Assignment, ok bool, err error) {
-	if !Eligible(s) || (l.outsideWindow(s, now) && !r.skipsWindows(s)) {
+	if r = l.partFor(s, r); r == nil || !Eligible(s) {
 		return Assignment{}, false, nil
 	}
-	if a = AssignmentOf(s); a.Empty() { // a new site also needs the apps of the other rollouts
-		a = approved
-	}
+	a = l.startOf(s, approved)
 	a.Given = l.given(s, now)
 	if !r.IsEmpty() {
 		a.Given[r.Name] = now.Unix()
 	}
 	a = r.ApplyTo(a)
 	if r.Policy.Undo {
-		l.stepBack(s, r, a, l.outsideWindow(s, now))
+		l.stepBack(s, r, a)
 	}
 	if err := l.withdrawStopped(s, r, a, approved, contentOf); err != nil {
 		return Assignment{}, false, err
@@ -107,22 +102,18 @@ func (l *Ledger) withChanges(s *sites.Seat, a Assignment) Assignment {
 // the approved ones. An edit thus never moves a site ahead of its wave. ok is false if nothing is to be written.
 func (l *Ledger) Reassign(s *sites.Seat, pinExists bool, approved Assignment, now time.Time) (a Assignment, ok bool) {
 	terms := l.Terms(s)
-	if !Stages(s) && len(terms.Gates) == 0 {
-		// The site was downgraded and no longer knows terms. It activates what it had staged as soon as it gets a new
-		// generation.
-		terms = sites.Terms{Jumps: terms.Jumps}
-	}
-	switch current := AssignmentOf(s); {
-	case s.Suspend, l.Loading, l.outsideWindow(s, now):
+	switch a = l.startOf(s, approved); {
+	case s.Suspend, l.Loading:
 		return Assignment{}, false
 	case s.Pin != "" && pinExists:
-		return Assignment{Release: s.Pin, Terms: &sites.Terms{Schedule: terms.Schedule}}, true
-	case !current.Empty():
-		current.Terms = &terms
-		return current, true
+		a = l.pinned(s)
+		a.Terms = &sites.Terms{Schedule: terms.Schedule}
+	case AssignmentOf(s).Empty():
+		a.Given, a.Terms = l.given(s, now), &sites.Terms{Schedule: terms.Schedule, Jumps: l.jumpsAfter(s, a)}
+	default:
+		a.Terms = &terms
 	}
-	approved.Given, approved.Terms = l.given(s, now), &sites.Terms{Schedule: terms.Schedule, Jumps: l.jumpsAfter(s, approved)}
-	return approved, !approved.Empty()
+	return a, !a.Empty()
 }
 
 // given returns the site's entries in sites.Seat.Given that still matter. A new site's first assignment has what the
@@ -148,12 +139,12 @@ func (r *Rollout) closedAt(s *sites.Seat, given, now time.Time) bool {
 	return r.Approves() && (judged || now.Sub(given) > rollout.LongestWait) && r.Verdict(s) == rollout.Healthy
 }
 
-// Revert is for a site that was assigned the halted or held rollout r and has not accepted it. Such a site was off, and
+// Revert is for a site that was assigned the halted rollout r and has not accepted it. Such a site was off, and
 // would apply the stopped content when it opens, so Revert returns the previously approved assignment. ok is false if
 // the site keeps its assignment, as it does if a user has edited the site after the stop.
 func (l *Ledger) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a Assignment, ok bool, err error) {
 	current := AssignmentOf(s)
-	if r.IsEmpty() || (r.Previous == "" && r.IsMain()) { // nothing came before the very first release
+	if r = l.partFor(s, r); r == nil || r.IsEmpty() || (r.Previous == "" && r.IsMain()) { // nothing came before the very first release
 		return Assignment{}, false, nil
 	}
 	if !Eligible(s) || r.acceptedBy(s) || editedSinceStop(r.Status, s.Edited, s.ToldAt) || !r.AssignedIn(current) {
@@ -173,11 +164,6 @@ func (l *Ledger) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a A
 		// A user's undo may choose stopped content. A revert goes strictly to what is approved.
 		l.set(a, app, release)
 	}
-	// The site may have skipped the approved release. A site that knows terms then waits for its window by itself. An
-	// older one would activate the release at once, so it gets one that it has run.
-	if !Stages(s) {
-		l.stepBack(s, &undone, a, false)
-	}
 	// The site may already run an app that no approved release has. A revert would remove that app, so the site keeps
 	// its assignment.
 	for _, st := range s.States {
@@ -193,11 +179,7 @@ func (l *Ledger) Revert(s *sites.Seat, r *Rollout, contentOf ContentReader) (a A
 	return l.withChanges(s, a), true, nil
 }
 
-// editedSinceStop reports whether a site's assignment comes from an edit that a stop leaves alone. After a halt, that
-// is an edit made since. The time of a hold is not known, so there any edit counts.
+// editedSinceStop reports whether a site's assignment comes from an edit after the halt, which leaves that alone.
 func editedSinceStop(st rollout.Status, edited bool, assignedAt time.Time) bool {
-	if st.State == rollout.Halted {
-		return edited && assignedAt.After(st.Since)
-	}
-	return edited
+	return edited && assignedAt.After(st.Since)
 }

@@ -47,5 +47,6 @@
 //   - observe.go, health.go, sites.go: Ledger.Observe summarises each site, and Sites.Decide returns the next Step.
 //   - assignment.go: Advance, Reassign and Revert, the only ways in which an assignment changes.
 //   - terms.go, staging.go, jumps.go: when a site may activate what it is assigned.
+//   - outdated.go: the little that a site before wire.OldestRelease is assigned.
 //   - legacy.go: the records of hubs before 0.5. Skip it on a first reading.
 package assignment

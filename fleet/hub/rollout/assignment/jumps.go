@@ -116,16 +116,12 @@ func (l *Ledger) knownApps(s *sites.Seat) []string {
 }
 
 // stepBack changes a, the assignment of the undone rollout r, so that the site returns to releases that it has run.
-func (l *Ledger) stepBack(s *sites.Seat, r *Rollout, a Assignment, outsideWindow bool) {
+func (l *Ledger) stepBack(s *sites.Seat, r *Rollout, a Assignment) {
 	if l.ScheduleOf(s) == nil && s.Hold == nil {
 		return
 	}
 	for _, app := range r.Apps {
 		switch j, skipped := jumpOver(s, app, a.ReleaseOf(app)); {
-		case outsideWindow && !r.takesBack(s, app):
-			// The undo reaches an older site outside its window because of another app. The site would activate this
-			// app too, so this app keeps its release.
-			a.Overrides[app] = s.ReleaseOf(app)
 		case !skipped, j.From == "", j.From != l.PreRollout && l.Find(j.From) == nil:
 		case j.Staged != "" && s.Phase != api.PhaseConnected && !AcceptedApp(s, app):
 			// The site is offline and never got the undone release. It may have activated the target, which it had
@@ -135,12 +131,6 @@ func (l *Ledger) stepBack(s *sites.Seat, r *Rollout, a Assignment, outsideWindow
 		}
 	}
 	maps.DeleteFunc(a.Overrides, func(app, release string) bool { return r.Covers(app) && release == a.Release })
-}
-
-// takesBack reports whether the undo r moves an app to an older release, and the site has run one to return to.
-func (r *Rollout) takesBack(s *sites.Seat, app string) bool {
-	j, skipped := jumpOver(s, app, r.TargetOf(app))
-	return older(r.TargetOf(app), s.ReleaseOf(app)) && (!skipped || j.From != "")
 }
 
 // steppingBack reports whether a site has yet to finish the first step of the undo r.

@@ -24,6 +24,8 @@ type Ledger struct {
 	PreRollout string
 	// Windows are the fleet's windows and freezes.
 	Windows *schedule.Set
+	// UpgradeApps are the apps of the newest release that have a ClusterVersion.
+	UpgradeApps map[string]bool
 	// Loading means that the rollouts and windows have not been read yet, so no assignment may change.
 	Loading bool
 
@@ -48,7 +50,7 @@ func (l *Ledger) listActive() {
 
 // Clone returns a snapshot. It shares the rollouts' maps and slices, which are replaced but never modified.
 func (l *Ledger) Clone() *Ledger {
-	out := &Ledger{PreRollout: l.PreRollout, Windows: l.Windows, Loading: l.Loading, layout: l.layout}
+	out := &Ledger{PreRollout: l.PreRollout, Windows: l.Windows, UpgradeApps: l.UpgradeApps, Loading: l.Loading, layout: l.layout}
 	for _, r := range l.Rollouts {
 		out.Rollouts = append(out.Rollouts, new(*r))
 	}

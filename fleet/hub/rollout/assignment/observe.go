@@ -29,6 +29,8 @@ type Site struct {
 type standing struct {
 	eligible bool
 	empty    bool // nothing is assigned
+	outdated bool
+	partial  bool // see lacksApps
 	ahead    bool // connected and Ahead
 	restored bool // Ahead, connected or not
 }
@@ -36,7 +38,6 @@ type standing struct {
 // presence is whether a site can change now.
 type presence struct {
 	reachable bool
-	stages    bool
 	paused    bool // a download waits for the main link
 	since     time.Time
 	schedule  *schedule.Site
@@ -45,6 +46,7 @@ type presence struct {
 
 // progress is a site's state in one rollout.
 type progress struct {
+	withheld   bool // the site is outdated, and the rollout has nothing for it
 	assigned   bool
 	unaccepted bool // the site has not confirmed the rollout's apps as they are assigned
 	busy       bool
@@ -67,9 +69,9 @@ type progress struct {
 func (l *Ledger) Observe(s *sites.Seat) *Site {
 	connected, empty := s.Phase == api.PhaseConnected, AssignmentOf(s).Empty()
 	out := &Site{
-		standing: standing{eligible: Eligible(s), empty: empty, ahead: connected && Ahead(s), restored: Ahead(s)},
+		standing: standing{eligible: Eligible(s), empty: empty, outdated: s.Outdated, partial: lacksApps(s), ahead: connected && Ahead(s), restored: Ahead(s)},
 		presence: presence{
-			reachable: connected, stages: Stages(s), paused: downloadPaused(s), since: s.Since, schedule: l.ScheduleOf(s), hold: s.Hold,
+			reachable: connected, paused: downloadPaused(s), since: s.Since, schedule: l.ScheduleOf(s), hold: s.Hold,
 		},
 		unaccepted: !Accepted(s), edited: s.Edited, assignedAt: s.ToldAt, beganAt: s.ActivatedAt,
 		stale: !empty && !l.Terms(s).Equal(s.Terms), rollouts: make([]*progress, len(l.Active)),
@@ -78,7 +80,9 @@ func (l *Ledger) Observe(s *sites.Seat) *Site {
 	var last *progress
 	for i, r := range l.Active {
 		var p progress
-		if !r.Queued() {
+		if part := l.partFor(s, r); part == nil {
+			p.withheld = true
+		} else if r = part; !r.Queued() {
 			p = l.progressOf(s, r, slices.ContainsFunc(unsettled, r.Assesses))
 		}
 		if p.staging != (staging{}) || p.retry != noRetry {

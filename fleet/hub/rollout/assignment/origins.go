@@ -10,7 +10,7 @@ import (
 // originsAfter returns Terms.Origins for the assignment a by r. A site that keeps up gets each push in an assignment of
 // its own, so the usual result is empty, and costs neither a row's bytes nor the uplink's.
 func (l *Ledger) originsAfter(s *sites.Seat, r *Rollout, a Assignment) map[string]wire.Origin {
-	if s.Capability < wire.CapabilityOrigins || AssignmentOf(s).Empty() {
+	if AssignmentOf(s).Empty() {
 		return nil
 	}
 	origins, behind := map[string]wire.Origin{}, !Accepted(s)

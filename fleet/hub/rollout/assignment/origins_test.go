@@ -21,20 +21,18 @@ func TestOrigins(t *testing.T) {
 		name       string
 		ledger     *Ledger
 		behind     bool
-		capability int
 		have, want origins
 	}{
-		{"a site that keeps up needs none", push, false, wire.Capability, origins{"menu": earlier}, nil},
-		{"pushes collect", push, true, wire.Capability, origins{"menu": earlier}, origins{"menu": earlier, "pos": third, "till": third}},
-		{"an older site gets none", push, true, wire.CapabilitySearch, nil, nil},
-		{"an undo", undo, false, wire.Capability, nil, origins{"pos": {Undo: true}, "till": {Undo: true}}},
-		{"an undo of what the site never got", undo, true, wire.Capability, nil, origins{"pos": earlier, "till": earlier}},
+		{"a site that keeps up needs none", push, false, origins{"menu": earlier}, nil},
+		{"pushes collect", push, true, origins{"menu": earlier}, origins{"menu": earlier, "pos": third, "till": third}},
+		{"an undo", undo, false, nil, origins{"pos": {Undo: true}, "till": {Undo: true}}},
+		{"an undo of what the site never got", undo, true, nil, origins{"pos": earlier, "till": earlier}},
 		{
-			"a push after an undo that has not arrived", push, true, wire.Capability,
+			"a push after an undo that has not arrived", push, true,
 			origins{"pos": {Undo: true}}, origins{"pos": {Release: third.Release, Undo: true}, "till": third},
 		},
 	} {
-		s := &sites.Seat{Site: "oslo", Capability: row.capability, Release: ReleaseName(2), Generation: 7, Accepted: 7, Terms: sites.Terms{Origins: row.have}}
+		s := &sites.Seat{Site: "oslo", Release: ReleaseName(2), Generation: 7, Accepted: 7, Terms: sites.Terms{Origins: row.have}}
 		if row.behind {
 			s.Accepted--
 		}

@@ -3,14 +3,13 @@ package assignment
 import (
 	"slices"
 
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 )
 
 // When a site stops trading, it may roll back several apps together. Once one of them changes, the site applies all of
 // them again as they are assigned. That assignment must hold no stopped content: the site could close for the same
-// fault again, and would vouch for a combination that no other site gets. From wire.CapabilitySearch on, a site does
-// this separately for the platform's apps and for each team's.
+// fault again, and would vouch for a combination that no other site gets. A site does this
+// separately for the platform's apps and for each team's.
 
 // ContentReader returns the content of a release, or nil if there is no such release.
 type ContentReader func(release string) (Bundles, error)
@@ -20,8 +19,7 @@ type ContentReader func(release string) (Bundles, error)
 func (l *Ledger) Reapplied(s *sites.Seat, changes func(app string) bool) (apps []string) {
 	for _, st := range s.States {
 		corrects := func(other sites.AppState) bool {
-			return other.StoppedTrade && changes(other.App) &&
-				(s.Capability < wire.CapabilitySearch || l.teamOf(other.App) == l.teamOf(st.App))
+			return other.StoppedTrade && changes(other.App) && l.teamOf(other.App) == l.teamOf(st.App)
 		}
 		if st.TradeRollback && slices.ContainsFunc(s.States, corrects) {
 			apps = append(apps, st.App)

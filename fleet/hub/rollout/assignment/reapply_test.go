@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 )
 
@@ -35,18 +34,16 @@ func TestACorrectionWithdrawsStoppedApps(t *testing.T) {
 
 func TestACorrectionWithdrawsNoOtherOwnersApp(t *testing.T) {
 	for name, row := range map[string]struct {
-		capability   int
 		dbTeam, want string
 	}{
-		"the same team": {wire.CapabilitySearch, "tills", "r-000001"},
-		"another team":  {wire.CapabilitySearch, "stock", "r-000002"},
-		"the platform":  {wire.CapabilitySearch, "", "r-000002"},
-		"an older site": {wire.CapabilityVerdict, "stock", "r-000001"},
+		"the same team": {"tills", "r-000001"},
+		"another team":  {"stock", "r-000002"},
+		"the platform":  {"", "r-000002"},
 	} {
 		fix, stopped := stored(3, "", api.RolloutSpec{}), stored(2, "", api.RolloutSpec{Hold: true}, "db")
 		l := pushed("r-000001", fix, stopped)
 		fix.Team, stopped.Change.Team = "tills", row.dbTeam
-		s := &sites.Seat{Release: "r-000002", Capability: row.capability, States: []sites.AppState{
+		s := &sites.Seat{Release: "r-000002", States: []sites.AppState{
 			{App: "db", StoppedTrade: true, TradeRollback: true}, {App: "pos", StoppedTrade: true, TradeRollback: true},
 		}}
 		a, _, err := l.Advance(s, fix, l.Approved(), func(string) (Bundles, error) { return nil, nil }, time.Now())

@@ -103,7 +103,7 @@ func TestCheckRetry(t *testing.T) {
 		want error
 	}{
 		"rolled back":       {func(*sites.Seat) {}, nil},
-		"of 0.4":            {func(s *sites.Seat) { s.Capability = wire.CapabilityVerdict }, ErrTooOldToRetry},
+		"outdated":          {func(s *sites.Seat) { s.Outdated = true }, ErrTooOldToRetry},
 		"suspended":         {func(s *sites.Seat) { s.Suspend = true }, errNotEligible},
 		"in a later wave":   {func(s *sites.Seat) { s.Release = "r-000001" }, ErrNotAssigned},
 		"on its first try":  {func(s *sites.Seat) { s.States[0].State = wire.StateProgressing }, errNotRolledBack},

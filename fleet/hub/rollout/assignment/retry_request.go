@@ -22,7 +22,7 @@ import (
 // The reasons why a site cannot retry a release.
 var (
 	ErrNotAssigned   = errors.New("is not assigned the apps of this rollout: see `atoll fleet why`, or add --region for a region's site")
-	ErrTooOldToRetry = errors.New("needs atoll 0.5 for a retry: upgrade the site, or push a change of the app")
+	ErrTooOldToRetry = errors.New("needs atoll " + wire.OldestRelease + " or later for a retry: " + api.OutdatedRemedy)
 	errNotEligible   = errors.New("is pinned, suspended or revoked, and follows no rollout")
 	errNotRolledBack = errors.New("has not rolled this release back: see `atoll fleet why`")
 )
@@ -39,7 +39,7 @@ func (r *Rollout) CheckRetry(s *sites.Seat, named bool) error {
 		return errNotEligible
 	case !r.acceptedBy(s), !unknown && !r.rolledBackAt(s):
 		return errNotRolledBack
-	case s.Capability < wire.CapabilitySearch:
+	case s.Outdated:
 		return ErrTooOldToRetry
 	}
 	return nil
@@ -66,7 +66,7 @@ const (
 
 func (r *Rollout) retryAt(s *sites.Seat) (stage retryStage, sentAt time.Time) {
 	requested, ok := r.Spec.Retries[s.Site]
-	if !ok || s.Capability < wire.CapabilitySearch || !Eligible(s) || Ahead(s) || !r.AssignedIn(AssignmentOf(s)) {
+	if !ok || s.Outdated || !Eligible(s) || Ahead(s) || !r.AssignedIn(AssignmentOf(s)) {
 		return noRetry, time.Time{}
 	}
 	for _, app := range r.Apps {

@@ -65,6 +65,7 @@ type Rollout struct {
 	BackOnly     bool
 	undoTargets  map[string]string // by app
 	namesRelease bool              // this is the newest started main rollout, which sets Assignment.Release
+	keepsName    bool              // set by partFor: the rollout leaves Assignment.Release as it is
 	layout       *layout
 
 	// SetMembers fills in the next fields.
@@ -238,7 +239,7 @@ func (r *Rollout) targetIn(a Assignment, app string) string {
 // nameIn returns the release name that the rollout gives a site with some assignment.
 func (r *Rollout) nameIn(a Assignment) string {
 	switch {
-	case !r.IsMain(), older(r.Target(), r.layout.floor):
+	case !r.IsMain(), r.keepsName, older(r.Target(), r.layout.floor):
 	case !r.Policy.Undo && older(a.Release, r.since()):
 		return r.Spec.Release
 	case r.Policy.Undo && r.namesRelease && older(r.Spec.Undo, a.Release):

@@ -21,7 +21,7 @@ func threeSites(state rollout.State) (*Ledger, *Rollout, []*sites.Seat) {
 	var seats []*sites.Seat
 	for _, name := range r.Members {
 		seats = append(seats, &sites.Seat{
-			Site: name, Phase: api.PhaseConnected, Capability: wire.Capability, Release: r.Name, ToldAt: givenAt,
+			Site: name, Phase: api.PhaseConnected, Release: r.Name, ToldAt: givenAt,
 			Generation: 7, Accepted: 7, Given: sites.Times{r.Name: givenAt.Unix()}, Apps: []sites.ToldApp{{App: "pos", Bundle: "2"}},
 			States: []sites.AppState{{App: "pos", Bundle: "2", Wanted: "2", State: wire.StateHealthy}},
 		})

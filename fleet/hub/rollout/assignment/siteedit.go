@@ -54,7 +54,7 @@ func (l *Ledger) ReassignEdited(s *sites.Seat, r *Rollout, now time.Time) (a Ass
 		return Assignment{}, false
 	}
 	a, ok = l.Reassign(s, false, l.Approved(), now)
-	if !ok || !r.Policy.Undo || !Stages(s) || Ahead(s) || (a.Terms.Schedule == nil && s.Hold == nil) {
+	if !ok || !r.Policy.Undo || Ahead(s) || (a.Terms.Schedule == nil && s.Hold == nil) {
 		return a, ok
 	}
 	for _, app := range r.activatedAt(s) {

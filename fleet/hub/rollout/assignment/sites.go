@@ -27,7 +27,7 @@ func (all Sites) Assigned(l *Ledger, name string, a Assignment, now time.Time) {
 	if s == nil {
 		return
 	}
-	s.empty, s.assignedAt = a.Empty(), now.UTC().Truncate(time.Second)
+	s.empty, s.partial, s.assignedAt = a.Empty(), s.partial && a.Release == "", now.UTC().Truncate(time.Second)
 	for i := range s.rollouts {
 		if assigned := l.Active[i].AssignedIn(a); assigned != s.rollouts[i].assigned {
 			s.rollouts[i] = new(*s.rollouts[i])
@@ -91,11 +91,10 @@ func (all Sites) Decide(l *Ledger, i int, now time.Time) Step {
 			return Step{Lift: true}
 		}
 	}
-	if halted := step.Status.State == rollout.Halted; halted || (r.Policy.Hold && !r.Policy.Undo) {
+	if step.Status.State == rollout.Halted {
 		for name, s := range all {
-			// A halt takes the release back from every site that has not accepted it. After a hold, Terms withholds the
-			// release from sites that stage, so only older sites need that.
-			if s.rollouts[i].unaccepted && s.eligible && (halted || !s.stages) && !editedSinceStop(step.Status, s.edited, s.assignedAt) {
+			// A halt takes the release back from every site that has not accepted it. After a hold, Terms withholds it.
+			if s.rollouts[i].unaccepted && s.eligible && !editedSinceStop(step.Status, s.edited, s.assignedAt) {
 				step.Revert = append(step.Revert, name)
 			}
 		}
@@ -182,7 +181,7 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time, b *planBuffers) (na
 		p := s.rollouts[i]
 		// After a restore of the hub, a site may be ahead of the backup. Any new assignment, even one that only changes
 		// the release's name, would take it back to the backup outside all waves.
-		leftAlone := !s.eligible || (s.ahead && p.assigned) || (s.restored && r.IsEmpty())
+		leftAlone := !s.eligible || p.withheld || (s.ahead && p.assigned) || (s.restored && r.IsEmpty())
 		input[n] = rollout.Site{
 			Wave: wave, Reachable: s.reachable, Since: s.since, Held: leftAlone,
 			Told: p.assigned, ToldAt: cmp.Or(p.deadlineAt, s.assignedAt), Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
@@ -220,7 +219,8 @@ func (all Sites) capacity(p rollout.Policy, now time.Time) int {
 // TakeUnassigned returns the sites that have no assignment and should get the approved release. It returns a site once
 // for each observation. A main rollout that is done assigns its own members, so those are left out.
 func (all Sites) TakeUnassigned(l *Ledger) (names []string) {
-	if l.Approved().Empty() {
+	approved := l.Approved()
+	if approved.Empty() {
 		return nil
 	}
 	var members map[string]int
@@ -230,10 +230,10 @@ func (all Sites) TakeUnassigned(l *Ledger) (names []string) {
 		}
 	}
 	for name, s := range all {
-		if !s.empty || !s.eligible || s.requested {
+		if lacks := s.empty || (s.partial && approved.Release != ""); !lacks || !s.eligible || s.requested {
 			continue
 		}
-		if _, member := members[name]; !member {
+		if _, member := members[name]; !member || !s.empty || s.outdated {
 			s.requested = true
 			names = append(names, name)
 		}

@@ -26,12 +26,13 @@ type staging struct {
 func (l *Ledger) stagingOf(s *sites.Seat, r *Rollout, assigned bool) staging {
 	_, member := r.Wave[s.Site]
 	switch gated := r.gatedAt(s); {
-	case !Stages(s):
-		return staging{untold: len(gated) > 0, needsWindow: l.scheduledByHub(s) != nil && !r.skipsWindows(s)}
 	case assigned && len(gated) > 0:
 		return r.whileQueued(s, gated)
 	case assigned:
 		return r.whileTold(s)
+	case s.Outdated && len(s.States) > 0 && !r.overrides() && r.takesForward(s):
+		// The site may know no windows, and activate whatever it is assigned. So it is not queued.
+		return staging{needsWindow: l.ScheduleOf(s) != nil}
 	case r.Policy.Undo:
 		return staging{notReady: r.steppingBack(s)}
 	case r.Spec.Override || len(s.States) == 0:
@@ -208,17 +209,5 @@ func (all Sites) Stale() (names []string) {
 		}
 	}
 	slices.Sort(names)
-	return names
-}
-
-// InWindow returns the older sites with a schedule that may be assigned now. Reassign puts off the edits of such sites
-// while their window is closed, and those edits are due now.
-func (all Sites) InWindow(now time.Time) map[string]bool {
-	names, openings := map[string]bool{}, schedule.Openings{Now: now}
-	for name, s := range all {
-		if !s.stages && s.schedule != nil && s.reachable && openings.OpensWithin(s.schedule, 0) {
-			names[name] = true
-		}
-	}
 	return names
 }

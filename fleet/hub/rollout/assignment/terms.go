@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -14,10 +13,6 @@ import (
 
 // An assignment says what a site stages, and its terms say when the site may activate that. The terms are the site's
 // schedule and a gate for each app that the hub holds back or hurries. A gate lasts until the site has activated the app.
-
-// Stages reports whether a site keeps to terms. An older site activates whatever it is assigned, so the hub assigns it
-// nothing outside its windows.
-func Stages(s *sites.Seat) bool { return s.Capability >= wire.CapabilityStaging }
 
 // Accepted reports whether a site has its current apps. It may still lack a later change of its terms.
 func Accepted(s *sites.Seat) bool { return s.Accepted >= cmp.Or(s.AppsGeneration, s.Generation) }
@@ -29,14 +24,13 @@ func AcceptedApp(s *sites.Seat, app string) bool {
 
 // ScheduleOf returns a site's windows and freezes, or nil.
 func (l *Ledger) ScheduleOf(s *sites.Seat) *schedule.Site {
-	return l.Windows.For(s.Labels, s.TimeZone).AtLevel(s.Capability)
+	return l.Windows.For(s.Labels, s.TimeZone)
 }
 
 // Terms returns the terms that a site's current assignment should have. The controller stores them if they differ.
 func (l *Ledger) Terms(s *sites.Seat) sites.Terms {
-	if !Stages(s) || Ahead(s) {
-		// New terms are a new generation. A site that was downgraded would then activate what it had only staged, and
-		// one that is ahead of a restored hub would go back to the backup. So their terms stay.
+	if Ahead(s) {
+		// New terms are a new generation, with which the site would go back to the hub's backup.
 		return s.Terms
 	}
 	return l.currentTerms(s)
@@ -166,9 +160,6 @@ func activated(s *sites.Seat, app string) bool {
 
 // termsFor returns the terms with which r gives a site the assignment a. With queue, the site only stages r's apps.
 func (l *Ledger) termsFor(s *sites.Seat, r *Rollout, a Assignment, queue bool) *sites.Terms {
-	if !Stages(s) {
-		return &sites.Terms{Jumps: l.jumpsAfter(s, a)}
-	}
 	t := l.currentTerms(s)
 	t.Jumps, t.Origins = l.jumpsAfter(s, a), l.originsAfter(s, r, a)
 	maps.DeleteFunc(t.Gates, func(app string, _ sites.Gate) bool { return r.Covers(app) })
@@ -205,25 +196,4 @@ func returnsTo(s *sites.Seat, app, release string) bool {
 	}
 	_, skipped := jumpOver(s, app, release)
 	return older(release, s.ReleaseOf(app)) && !skipped
-}
-
-// scheduledByHub returns the schedule of an older site, which cannot keep to it by itself, or nil. A site that runs no
-// app yet has nothing to disturb, and may be assigned at any time.
-func (l *Ledger) scheduledByHub(s *sites.Seat) *schedule.Site {
-	if Stages(s) || len(s.States) == 0 {
-		return nil
-	}
-	return l.ScheduleOf(s)
-}
-
-// outsideWindow reports whether the hub must not assign anything to an older site now. An offline site would apply the
-// assignment whenever it returns, so it always counts as outside its window.
-func (l *Ledger) outsideWindow(s *sites.Seat, now time.Time) bool {
-	site := l.scheduledByHub(s)
-	return site != nil && (s.Phase != api.PhaseConnected || !site.Open(now))
-}
-
-// skipsWindows reports whether r goes ahead at an older site whatever its schedule says.
-func (r *Rollout) skipsWindows(s *sites.Seat) bool {
-	return r.overrides() || (r.Policy.Undo && slices.ContainsFunc(r.Apps, func(app string) bool { return r.takesBack(s, app) }))
 }

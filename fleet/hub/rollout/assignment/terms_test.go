@@ -24,7 +24,7 @@ func nightly(rollouts ...*Rollout) *Ledger {
 // stagedSite runs pos from release 1 and has staged that of a later one.
 func stagedSite(release int64, mark wire.Activation) *sites.Seat {
 	s := &sites.Seat{
-		Site: "oslo", Phase: api.PhaseConnected, Capability: wire.Capability, Release: ReleaseName(release), Current: ReleaseName(1),
+		Site: "oslo", Phase: api.PhaseConnected, Release: ReleaseName(release), Current: ReleaseName(1),
 		Generation: 7, Accepted: 7, Apps: []sites.ToldApp{{App: "pos", Bundle: "new"}},
 		States: []sites.AppState{{App: "pos", Bundle: "old", Wanted: "new", State: wire.StatePending, Wait: wire.WaitWindow}},
 	}
@@ -81,23 +81,6 @@ func TestUndoAfterActivationWhileCutOff(t *testing.T) {
 		a, ok, _ := l.Advance(s, l.Active[0], l.Approved(), nil, time.Now())
 		if !ok || a.ReleaseOf("pos") != want || a.Terms.Gates["pos"].Activation != wire.ActivateNow {
 			t.Errorf("a site that ran %q gets %+v, %+v", running, a, a.Terms)
-		}
-	}
-}
-
-func TestEditOfAnOlderSite(t *testing.T) {
-	l := nightly(stored(2, rollout.Done, api.RolloutSpec{}))
-	night := time.Date(2026, 5, 4, 1, 0, 0, 0, time.UTC) // 03:00 in Oslo
-	for _, row := range []struct {
-		now   time.Time
-		phase api.Phase
-		want  bool
-	}{{night, api.PhaseConnected, true}, {night, api.PhaseAway, false}, {night.Add(2 * time.Hour), api.PhaseConnected, false}} {
-		s := stagedSite(2, "")
-		s.Capability, s.TimeZone, s.Phase = wire.CapabilityTraffic, "Europe/Oslo", row.phase
-		a, ok := l.Reassign(s, false, l.Approved(), row.now)
-		if due := (Sites{"oslo": l.Observe(s)}).InWindow(row.now)["oslo"]; ok != row.want || due != row.want || (ok && !a.Terms.IsZero()) {
-			t.Errorf("%s at %s: assigned %t, due %t, terms %+v", row.phase, row.now, ok, due, a.Terms)
 		}
 	}
 }

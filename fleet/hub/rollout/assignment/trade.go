@@ -18,8 +18,8 @@ const (
 	reportDelay = 10 * time.Second
 )
 
-// tradeAt judges a rollout by whether a site can trade. A site of today's version does that itself, and reports the
-// result as the state of its apps. The hub's judgement is for older sites, and for outages that begin late in a bake.
+// tradeAt judges a rollout by whether a site can trade. A site does that itself, and reports the result as the state
+// of its apps. The hub's judgement is for outages that begin late in a bake.
 func (l *Ledger) tradeAt(s *sites.Seat, r *Rollout) rollout.Trade {
 	t := s.Trade
 	if t == nil || t.Cause == wire.CauseNoApps {
@@ -43,10 +43,8 @@ func (l *Ledger) tradeAt(s *sites.Seat, r *Rollout) rollout.Trade {
 	}
 	state := cmp.Or(t.LastState, t.State)
 	switch {
-	case state.Trades() && s.Capability >= wire.CapabilityVerdict:
-		return rollout.Trade{}
 	case state.Trades():
-		return rollout.Trade{UndecidedUntil: settled.Add(times.Proof)}
+		return rollout.Trade{}
 	case t.StoppedAt == nil || t.StoppedAt.Time.Before(given):
 		return rollout.Trade{Closed: true}
 	case t.Search != "" || !searchEndedAt(s).Before(t.StoppedAt.Time):

@@ -12,7 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/sites"
 )
 
-// A canary of capability level 11 gets a release at second 0, and its apps are healthy at once.
+// A canary gets a release at second 0, and its apps are healthy at once.
 func TestCanaryVerdictDecidesTheWave(t *testing.T) {
 	at := func(second int) time.Time { return time.Date(2026, 5, 4, 2, 0, second, 0, time.UTC) }
 	type verdict struct {
@@ -28,7 +28,6 @@ func TestCanaryVerdictDecidesTheWave(t *testing.T) {
 		want     rollout.State
 		passes   bool
 	}{
-		{name: "too early to tell", now: 40, want: rollout.Running},
 		{name: "trades", now: 60, want: rollout.Running, passes: true},
 		{name: "has just stopped", verdicts: []verdict{{50, "CheckFailed"}}, now: 60, want: rollout.Running},
 		{name: "stopped", verdicts: []verdict{{20, "CheckFailed"}, {40, "AppStopped"}}, now: 60, want: rollout.Halted},
@@ -50,7 +49,7 @@ func TestCanaryVerdictDecidesTheWave(t *testing.T) {
 			}
 			r := rolloutOf(nil)
 			r.Spec.IgnoreVerdict = row.planned
-			seat := &sites.Seat{Capability: wire.CapabilityRuns, Trade: status.Trade, Given: sites.Times{r.Name: at(0).Unix()}}
+			seat := &sites.Seat{Trade: status.Trade, Given: sites.Times{r.Name: at(0).Unix()}}
 			if row.nodeDied != 0 {
 				seat.Nodes = []api.SiteNode{{Since: &metav1.Time{Time: at(row.nodeDied)}}}
 			}

@@ -2,6 +2,7 @@ package draft
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/rollout"
 	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
@@ -46,6 +48,10 @@ func (b *builder) diffSites(plan *Plan) error {
 			}
 		}
 	}
+	upgradeApps, err := b.upgradeApps()
+	if err != nil {
+		return err
+	}
 	b.changedAt, b.kept, b.reverts = map[string][]string{}, map[string]bool{}, map[string]bool{}
 	b.timings = b.newTimings()
 	return b.State.EachSite(func(s *sites.Seat) {
@@ -54,7 +60,11 @@ func (b *builder) diffSites(plan *Plan) error {
 			return
 		}
 		site := siteDiff{Candidate: b.candidate(s)}
-		site.apps = b.diffApps(s, rendered, apps, unfinished)
+		if s.Outdated {
+			site.apps, plan.outdated = b.diffApps(s, rendered, upgradeApps, unfinished), append(plan.outdated, s.Site)
+		} else {
+			site.apps = b.diffApps(s, rendered, apps, unfinished)
+		}
 		if len(site.apps) > 0 {
 			site.postponed = b.postponedScopes(s, site.apps)
 			b.diffs = append(b.diffs, site)
@@ -66,6 +76,23 @@ func (b *builder) diffSites(plan *Plan) error {
 			plan.Ahead++
 		}
 	})
+}
+
+// upgradeApps lists the changed apps that have a ClusterVersion.
+func (b *builder) upgradeApps() (apps []string, err error) {
+	for _, v := range b.Rendered.Variants {
+		if !b.changed[v.App] || slices.Contains(apps, v.App) {
+			continue
+		}
+		upgrade, err := skew.UpgradeIn(b.Rendered.Bundles[v.Digest])
+		if err != nil {
+			return nil, fmt.Errorf("read app %s: %w", v.App, err)
+		}
+		if upgrade.Exists() {
+			apps = append(apps, v.App)
+		}
+	}
+	return apps, nil
 }
 
 func (b *builder) diffApps(s *sites.Seat, rendered []render.AppAt, apps []string, unfinished map[string]*assignment.Rollout) (diffs []appDiff) {

@@ -78,6 +78,7 @@ type Plan struct {
 	timings     []*timing
 	notes       []note
 	untouched   []string // apps that differ at some sites only because of earlier rollouts
+	outdated    []string // sites that get only what upgrades them
 	editedSites int
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -26,6 +27,9 @@ func (p *Plan) Print(out io.Writer) {
 	if p.MaybeAhead > 0 {
 		fmt.Fprintf(out, "\nwarning: %s cannot be reached, and may have what was released after the backup that this hub was restored from. They get this release in its waves; to see first what they have, wait until they are back\n",
 			prose.Count(p.MaybeAhead, "site"))
+	}
+	if len(p.outdated) > 0 {
+		fmt.Fprintf(out, "\nwarning: at %s (%s), %s\n", prose.Count(len(p.outdated), "site"), prose.Some(p.outdated, 3), api.OutdatedText)
 	}
 	p.printNotes(out)
 	if p.Site != "" {

@@ -9,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/rollout/schedule"
 )
 
@@ -79,17 +78,10 @@ func (s *shop) selectedBy(rules []hours) bool {
 	return slices.ContainsFunc(rules, func(r hours) bool { return r.region == "" || r.region == s.Labels["region"] })
 }
 
-// noteAssignment records what an older site is assigned while no rule selects it. A rule that is made before the site
-// has fetched that assignment cannot take it back. The hub also knows which releases a site has skipped only from its
-// first assignment under a rule.
-func (w *world) noteAssignment(s *shop, before map[string]string) {
+// noteAssignment records from when the hub knows which releases a site has skipped: from its first assignment under a rule.
+func (w *world) noteAssignment(s *shop) {
 	if !s.selectedBy(w.rules) {
 		s.agent.recordedFrom = len(w.releases) + 1
-	}
-	for app, content := range s.values {
-		if content != before[app] && !assignment.Stages(&s.Seat) {
-			s.agent.unscheduled[content] = !s.selectedBy(w.rules)
-		}
 	}
 }
 
@@ -106,17 +98,15 @@ func (w *world) checkActivation(s *shop, app *shopApp) {
 			w.seen["rollback outside a window"]++
 		}
 		return
-	case a.heard.stopped[app.wanted] && w.stoppedContent[app.wanted] && assignment.Stages(&s.Seat):
+	case a.heard.stopped[app.wanted] && w.stoppedContent[app.wanted]:
 		w.fail("%s activates %s, and has been in contact since that was stopped", s.Site, app.wanted)
 	case w.overridden[app.wanted]:
 		if !inside {
 			w.seen["override outside a window"]++
 		}
 		return
-	case a.unscheduled[app.wanted]: // an older site applies whatever it finds when it returns
-		return
 	case !inside:
-		w.fail("%s (level %d) in %s activates %s outside its windows %+v", s.Site, s.Capability, s.TimeZone, app.wanted, a.heard.rules)
+		w.fail("%s in %s activates %s outside its windows %+v", s.Site, s.TimeZone, app.wanted, a.heard.rules)
 	case a.hold != nil:
 		w.fail("%s is on hold and activates %s", s.Site, app.wanted)
 	case w.now.Sub(a.confirmedAt) > 7*24*time.Hour:
@@ -127,8 +117,6 @@ func (w *world) checkActivation(s *shop, app *shopApp) {
 		w.seen["activation without a window"]++
 	case offline:
 		w.seen["activation while cut off"]++
-	case !assignment.Stages(&s.Seat):
-		w.seen["activation of an older site"]++
 	default:
 		w.seen["activation in a window"]++
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/activator/activation"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/internal/window"
 )
@@ -32,9 +31,8 @@ type agent struct {
 	calendar     *window.Calendar
 	confirmedAt  time.Time
 	apps         []*shopApp
-	heard        *decisions      // what users had decided at its last contact with the hub
-	unscheduled  map[string]bool // see noteAssignment
-	recordedFrom int             // likewise
+	heard        *decisions // what users had decided at its last contact with the hub
+	recordedFrom int        // likewise
 }
 
 type shopApp struct {
@@ -99,18 +97,16 @@ func (w *world) run(s *shop, elapsed time.Duration) {
 }
 
 func (w *world) tryToActivate(s *shop, app *shopApp, first bool) {
-	a, wait := &s.agent, wire.WaitReason("")
-	if assignment.Stages(&s.Seat) {
-		site := activation.Site{
-			Calendar: a.calendar, Hold: a.hold, Now: w.now.Add(a.offset), Skew: -a.offset, Contact: activation.CutOff,
-			ConfirmedAt: a.confirmedAt, Approval: a.terms.Schedule.Approval(),
-		}
-		if s.Phase == api.PhaseConnected {
-			site.Contact = activation.Connected
-		}
-		change := activation.Change{Mark: a.terms.Gates[app.App].Activation, Staged: first || app.left <= 0, First: first}
-		wait = activation.Decide(site, change).Reason
+	a := &s.agent
+	site := activation.Site{
+		Calendar: a.calendar, Hold: a.hold, Now: w.now.Add(a.offset), Skew: -a.offset, Contact: activation.CutOff,
+		ConfirmedAt: a.confirmedAt, Approval: a.terms.Schedule.Approval(),
 	}
+	if s.Phase == api.PhaseConnected {
+		site.Contact = activation.Connected
+	}
+	change := activation.Change{Mark: a.terms.Gates[app.App].Activation, Staged: first || app.left <= 0, First: first}
+	wait := activation.Decide(site, change).Reason
 	if app.State, app.Wait = wire.StatePending, wait; wait == "" {
 		w.checkActivation(s, app)
 		app.State, app.active, app.ran = wire.StateProgressing, app.wanted, append(app.ran, app.wanted)

@@ -192,7 +192,7 @@ func (w *world) randomSiteEvent() {
 	case 1:
 		s.Suspend = !s.Suspend
 	case 2:
-		if s.agent.hold = nil; s.Hold == nil && assignment.Stages(&s.Seat) {
+		if s.agent.hold = nil; s.Hold == nil {
 			s.agent.hold = &wire.Hold{Reason: "stocktaking"}
 		}
 	default:
@@ -204,9 +204,6 @@ func (w *world) addRandomShop() {
 	s := w.addShop()
 	s.TimeZone = []string{"", "Europe/Berlin", "America/Chicago", "Asia/Kolkata"}[w.rnd.IntN(4)]
 	s.agent.download = time.Duration(w.rnd.IntN(3)*w.rnd.IntN(20)) * time.Minute
-	if w.rnd.IntN(5) == 0 {
-		s.Capability = wire.CapabilityTraffic
-	}
 }
 
 // randomRules gives the north, the south or both a window, and perhaps a freeze for tomorrow.
@@ -288,7 +285,7 @@ func TestSimulation(t *testing.T) {
 	}
 	for _, what := range []string{
 		"repeated", "restarted", "undo", "resume", "queued", "withheld", "activation in a window",
-		"activation while cut off", "activation of an older site", "rollback outside a window", "override outside a window",
+		"activation while cut off", "rollback outside a window", "override outside a window",
 	} {
 		if seen[what] == 0 {
 			t.Errorf("the simulation never reached %s", what)

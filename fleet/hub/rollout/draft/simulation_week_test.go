@@ -25,7 +25,7 @@ func weekZones() []string {
 }
 
 // A week of a chain in 24 time zones: five releases, of which one halts, one is held for a day and one is undone; a
-// freeze; outages of up to three days; wrong clocks; holds at sites; and older sites. The hub decides with packages
+// freeze; outages of up to three days; wrong clocks; and holds at sites. The hub decides with packages
 // assignment, draft and rollout, and each site with package activation. checkActivation judges every activation.
 func TestWeek(t *testing.T) {
 	size := 240
@@ -40,10 +40,7 @@ func TestWeek(t *testing.T) {
 	for i := range size {
 		s := w.addShop()
 		s.TimeZone = weekZones()[i/2%24]
-		switch n := w.rnd.IntN(50); {
-		case n < 2:
-			s.Capability = wire.CapabilityTraffic
-		case n == 2:
+		if w.rnd.IntN(50) == 2 {
 			s.agent.offset = time.Duration(w.rnd.IntN(240)-120) * time.Minute
 		}
 	}
@@ -92,7 +89,7 @@ func TestWeek(t *testing.T) {
 		w.seen["most at once"] = max(w.seen["most at once"], w.seen["activation in a window"]-before)
 	}
 	t.Logf("%d sites: %v", size, w.seen)
-	for _, what := range []string{"halt", "activation while cut off", "activation of an older site", "rollback outside a window", "withheld"} {
+	for _, what := range []string{"halt", "activation while cut off", "rollback outside a window", "withheld"} {
 		if w.seen[what] == 0 {
 			t.Errorf("the week had no %s", what)
 		}
@@ -119,7 +116,7 @@ func (w *world) disturb(backAt map[*shop]time.Time) {
 			longest := map[bool]int{true: 72, false: 14}[n == 0]
 			backAt[s] = w.now.Add(time.Duration(1+w.rnd.IntN(longest)) * time.Hour)
 			w.setPhase(s, api.PhaseAway)
-		case n == 20 && assignment.Stages(&s.Seat):
+		case n == 20:
 			s.agent.hold = &wire.Hold{Reason: "stocktaking"}
 		case n < 200:
 			s.agent.hold = nil

@@ -451,7 +451,7 @@ func (w *world) assign(s *shop, a assignment.Assignment, cause string) {
 	if a.Given != nil {
 		s.Given = a.Given
 	}
-	w.noteAssignment(s, before)
+	w.noteAssignment(s)
 	w.checkAssignment(s, before)
 }
 
@@ -462,10 +462,9 @@ func (w *world) setPhase(s *shop, phase api.Phase) {
 
 func (w *world) addShop() *shop {
 	s := &shop{Seat: sites.Seat{
-		Site: fmt.Sprintf("s%05d", len(w.shops)), Phase: api.PhaseConnected, Since: w.now, Capability: wire.Capability,
+		Site: fmt.Sprintf("s%05d", len(w.shops)), Phase: api.PhaseConnected, Since: w.now,
 		Labels: map[string]string{"region": []string{"north", "south"}[len(w.shops)%2]},
 	}}
-	s.agent.unscheduled = map[string]bool{}
 	w.shops, w.byName[s.Site] = append(w.shops, s), s
 	return s
 }

@@ -19,8 +19,7 @@ func TestUndoOfAnOverride(t *testing.T) {
 func undoOverride(t *testing.T, pushes int) {
 	const target = 6
 	w := newWorld(t, 1, time.Date(2026, 5, 4, 9, 0, 0, 0, time.UTC), map[string]int{})
-	held, plain, older := w.addShop(), w.addShop(), w.addShop()
-	older.Capability = wire.CapabilityTraffic
+	held, plain := w.addShop(), w.addShop()
 	w.converge()
 	w.setRules(hours{from: 2, to: 5})
 	open := w.shops
@@ -52,7 +51,7 @@ func undoOverride(t *testing.T, pushes int) {
 	push(6)
 	staged := push(7)
 	undo(staged)
-	if got, want := w.object(staged).Status.Message, "undone: 0 of 4 sites run the undo's target, 2 staged and waiting"; got != want {
+	if got, want := w.object(staged).Status.Message, "undone: 0 of 3 sites run the undo's target, 2 staged and waiting"; got != want {
 		t.Errorf("the message is %q, want %q", got, want)
 	}
 	held.agent.hold = &wire.Hold{Reason: "stocktaking"}
@@ -68,7 +67,7 @@ func undoOverride(t *testing.T, pushes int) {
 	expect("with nothing to return to", 9, late)
 
 	w.now = time.Date(2026, 5, 5, 2, 0, 0, 0, time.UTC)
-	expect("in the window", target, plain, older, late)
+	expect("in the window", target, plain, late)
 	expect("on hold", 5, held)
 	held.agent.hold = nil
 	expect("after the hold", target, held)

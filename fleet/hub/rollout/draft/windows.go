@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/hub/rollout"
-	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/rollout/schedule"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/internal/window"
@@ -24,8 +23,7 @@ type timing struct {
 
 	open, waiting, postponed, held int
 	lastOpens                      time.Time // of the waiting sites' next windows
-	older, noZone                  int       // among the sites with a schedule
-	notExempt                      []string  // sites that wait only because they cannot tell apps apart
+	noZone                         int       // among the sites with a schedule
 }
 
 func ruleName(app *repo.App) string { return window.AppName(app.TeamName(), app.Name) }
@@ -63,16 +61,9 @@ func (b *builder) postponed(s *sites.Seat, t *timing) bool {
 	if declared := b.Fleet.Site(s.Site); declared != nil {
 		zone = declared.TimeZone
 	}
-	rules := b.Windows.For(s.Labels, zone)
-	site := rules.AtLevel(s.Capability).ForApp(t.ruleName)
-	if len(s.States) > 0 && !t.openings.Next(site).Equal(t.openings.Next(rules.ForApp(t.ruleName))) {
-		t.notExempt = append(t.notExempt, s.Site)
-	}
+	site := b.Windows.For(s.Labels, zone).ForApp(t.ruleName)
 	if site != nil && zone == "" {
 		t.noZone++
-	}
-	if site != nil && !assignment.Stages(s) {
-		t.older++
 	}
 	switch {
 	case s.Hold != nil:
@@ -106,9 +97,5 @@ func (t *timing) print(out io.Writer, nameApps bool) {
 	line(t.waiting, "waiting for a window; the last one opens %s", t.lastOpens.UTC().Format("Mon 2 Jan 15:04 UTC"))
 	line(t.postponed, "no window within a week; waves pass on the results of other sites")
 	line(t.held, "on hold at the site; waves pass on the results of other sites")
-	if t.waiting+t.postponed > 0 {
-		line(t.older, "too old to stage, and assigned only inside a window; upgrade atoll there")
-	}
-	line(len(t.notExempt), "too old for apps and exceptApps, so all apps wait; upgrade atoll at %s", prose.Some(t.notExempt, 3))
 	line(t.noZone, "no time zone, so windows apply in UTC; set timeZone")
 }

@@ -83,7 +83,6 @@ type Controller struct {
 	failures map[string]*failureRecord // by rollout
 	due      []time.Time               // parallel to assignment.Active: when each needs its next step if no site changes
 	outdated bool                      // a rollout has started or restarted since the ledger was loaded
-	inWindow map[string]bool           // see assignment.Sites.InWindow
 	backlog  bool                      // the last reconcile assigned nearly as many sites as one may, and more are due
 }
 

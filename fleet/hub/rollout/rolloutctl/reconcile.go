@@ -64,7 +64,6 @@ func (c *Controller) reconcile(ctx context.Context) (next time.Time, err error) 
 		next = assignment.Earlier(next, cmp.Or(at, time.Now()))
 	}
 	errs = append(errs, c.writeTerms(ctx))
-	c.reassignInWindow()
 	if names := c.sites.TakeUnassigned(c.ledger); len(names) > 0 {
 		c.cfg.Unassigned(names...)
 	}
@@ -84,7 +83,12 @@ func (c *Controller) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ledger.Windows = schedule.NewSet(windows)
+	ledger.Windows, ledger.UpgradeApps = schedule.NewSet(windows), c.ledger.UpgradeApps
+	if ledger.Newest() != c.ledger.Newest() {
+		if ledger.UpgradeApps, err = c.cfg.Catalog.UpgradeApps(ctx, ledger.Newest()); err != nil {
+			return err
+		}
+	}
 	for _, r := range ledger.Active {
 		if known := c.ledger.Find(r.Name); known != nil && known.Wave != nil && known.Restarted() == r.Restarted() && r.Status.State != "" {
 			r.Members, r.Wave, r.Changed, r.KnownFailures = known.Members, known.Wave, known.Changed, known.KnownFailures
@@ -108,7 +112,7 @@ func (c *Controller) load(ctx context.Context) error {
 	superseded := ledger.Supersede(time.Now())
 	deferred := false // Reassign may have put off edits that it would now apply
 	c.update(func() {
-		deferred = c.askedEarly || (c.ledger.Windows != nil && !c.ledger.Windows.Same(ledger.Windows))
+		deferred = c.askedEarly
 		c.ledger, c.askedEarly = ledger, false
 	})
 	if deferred {

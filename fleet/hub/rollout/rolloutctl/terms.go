@@ -3,9 +3,6 @@ package rolloutctl
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"time"
 
 	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/sites"
@@ -42,18 +39,4 @@ func (c *Controller) writeTerms(ctx context.Context) error {
 	}
 	c.Touch(names...)
 	return nil
-}
-
-// reassignInWindow has the edits of older sites applied when their windows open.
-func (c *Controller) reassignInWindow() {
-	if c.ledger.Windows == nil {
-		c.inWindow = nil
-		return
-	}
-	open := c.sites.InWindow(time.Now())
-	opened := slices.DeleteFunc(slices.Collect(maps.Keys(open)), func(name string) bool { return c.inWindow[name] })
-	c.inWindow = open
-	if len(opened) > 0 {
-		c.cfg.Unassigned(opened...)
-	}
 }

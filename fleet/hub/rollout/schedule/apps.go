@@ -4,15 +4,13 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/window"
 )
 
-// splitByApp prepares the answers of ForApp and AtLevel, because Openings remembers schedules by their address.
+// splitByApp prepares the answers of ForApp, because Openings remembers schedules by their address.
 func (s *Site) splitByApp() {
 	rules := s.Wire.Windows
 	s.Wire.Windows = window.ForAllApps(rules)
-	s.older = newSite(new(*s.Wire))
 	s.Wire.ByApp, s.byApp = rules, map[string]*Site{}
 	for _, app := range window.Cases(rules) {
 		s.byApp[app] = &Site{Wire: s.Wire, Calendar: s.Calendar.For(app)}
@@ -21,14 +19,6 @@ func (s *Site) splitByApp() {
 
 // SelectsApps reports whether the site's apps differ in their rules.
 func (s *Site) SelectsApps() bool { return s != nil && s.byApp != nil }
-
-// AtLevel returns the schedule that a site with a capability level follows.
-func (s *Site) AtLevel(capability int) *Site {
-	if s.SelectsApps() && capability < wire.CapabilityAppWindows {
-		return s.older
-	}
-	return s
-}
 
 // ForApp returns the schedule of one app, by its window.AppName.
 func (s *Site) ForApp(app string) *Site {

@@ -4,7 +4,6 @@ package schedule
 import (
 	"cmp"
 	"fmt"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -37,9 +36,7 @@ type Site struct {
 	Wire     *wire.Schedule
 	Calendar *window.Calendar // of the apps that no rule names, and of host updates
 
-	// Both are nil unless a rule selects apps.
-	byApp map[string]*Site // by window.Cases
-	older *Site
+	byApp map[string]*Site // by window.Cases; nil unless a rule selects apps
 }
 
 // NewSet returns the set of some windows, or nil if there are none.
@@ -72,16 +69,6 @@ func NewSet(windows []api.Window) *Set {
 // unreadable stands in for what admission should have refused. A freeze is the safe reading, and sites report its name.
 func unreadable(name string) wire.Window {
 	return wire.Window{Name: name + " (invalid)", Freeze: true}
-}
-
-// Same reports whether two sets have the same rules.
-func (s *Set) Same(o *Set) bool {
-	if s == nil || o == nil {
-		return s == o
-	}
-	return slices.EqualFunc(s.rules, o.rules, func(a, b rule) bool {
-		return a.sites.String() == b.sites.String() && a.approvalSeconds == b.approvalSeconds && reflect.DeepEqual(a.Window, b.Window)
-	})
 }
 
 // For returns the schedule of a site, or nil if no rule selects it. An empty zone is UTC.

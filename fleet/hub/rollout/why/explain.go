@@ -228,6 +228,8 @@ func (a *answer) text() string {
 		return "the site is pinned to " + s.Pin
 	case s.Phase == api.PhaseRevoked:
 		return "the site is revoked"
+	case a.ledger.Withholds(s, r, a.app):
+		return api.OutdatedText
 	case r.BackOnly && s.ReleaseOf(a.app) == "" && r.Covers(a.app):
 		return r.Name + " is undone, and no release is approved yet: push a fix, or resume the rollout"
 	case !a.isAssigned():
@@ -272,7 +274,7 @@ func (a *answer) whyUnassigned() string {
 	}
 	switch {
 	case r.Policy.Undo:
-		return cmp.Or(a.closedWindow(), fmt.Sprintf("%s is undone, and the site is about to be assigned %s", r.Name, a.target()))
+		return fmt.Sprintf("%s is undone, and the site is about to be assigned %s", r.Name, a.target())
 	case state == rollout.Halted || state == rollout.Held || r.Policy.Hold:
 		return a.stopped()
 	}

@@ -62,9 +62,6 @@ func (f *facts) search(app string) (text string) {
 	}
 	if f.site.Trade.Search == wire.Searching && f.site.Trade.State == wire.CannotTrade {
 		text = "\nif you know the bad release, `atoll fleet rollout undo` acts at once"
-		if f.site.Capability < wire.CapabilityQuickChecks { // a later site says in its verdict what it waits for
-			text += "; the site itself takes a release back after 20 s of outage, or 3 minutes after a boot or a node's failure"
-		}
 	}
 	for _, r := range f.ledger.Active {
 		wave, member := r.Wave[f.site.Site]

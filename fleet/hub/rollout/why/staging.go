@@ -9,7 +9,6 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/rollout"
-	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 )
 
 // describeWait explains an app that the site has not activated. The site knows its progress and its windows, and the hub
@@ -17,9 +16,6 @@ import (
 func (a *answer) describeWait(st *wire.AppStatus) string {
 	text := st.Name + ": " + cmp.Or(st.Text, string(st.Wait.Reason))
 	closed := st.Wait.Reason == wire.WaitWindow || st.Wait.Reason == wire.WaitFreeze
-	if closed && a.ledger.ScheduleOf(a.site) != a.ledger.Windows.For(a.site.Labels, a.site.TimeZone) {
-		text += "; the site's atoll is too old for apps and exceptApps"
-	}
 	switch mark := a.site.Terms.Gates[st.Name].Activation; {
 	case mark == wire.ActivateWithheld && a.r.Policy.Hold:
 		return fmt.Sprintf("%s; it is not activated, because %s", text, a.stopped())
@@ -43,10 +39,10 @@ func (a *answer) stopped() string {
 	return r.Name + ": " + message
 }
 
-// closedWindow explains a site that the hub does not assign now because of its schedule, or returns "".
+// closedWindow explains an outdated site whose upgrade waits for its window, or returns "".
 func (a *answer) closedWindow() string {
-	if schedule := a.ledger.ScheduleOf(a.site); !assignment.Stages(a.site) && (!a.r.Spec.Override || a.r.Policy.Undo) && !schedule.Open(a.now) {
-		return "the site " + schedule.Describe(a.now) + "; its atoll is too old to stage a release before then"
+	if schedule := a.ledger.ScheduleOf(a.site); a.site.Outdated && !a.r.Spec.Override && !schedule.Open(a.now) {
+		return "the site " + schedule.Describe(a.now)
 	}
 	return ""
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/contract/telemetry"
-	"github.com/atollhq/atoll/pkg/telemetry/ship"
 	"github.com/atollhq/atoll/pkg/telemetry/telemetrytest"
 )
 
@@ -117,26 +116,4 @@ func TestOnlyTheAuditStreamIsMarked(t *testing.T) {
 			t.Errorf("%s: %q", stream, body)
 		}
 	}
-}
-
-// olderHub refuses a whole request for a stream that it does not know, as versions up to 0.4 do.
-type olderHub struct{ *hub }
-
-func (h olderHub) RoundTrip(r *http.Request) (*http.Response, error) {
-	batches := checktest.Must(telemetry.DecodeRequest(checktest.Must(io.ReadAll(checktest.Must(r.GetBody())))))
-	if slices.ContainsFunc(batches, func(b telemetry.Batch) bool { return b.Stream > telemetry.MQTT }) {
-		return &http.Response{StatusCode: http.StatusBadRequest, Body: http.NoBody}, nil
-	}
-	return h.hub.RoundTrip(r)
-}
-
-func TestAnOlderHubStillGetsPodLogs(t *testing.T) {
-	h := newHub(t, "")
-	uplink := ship.Hub{Transport: olderHub{h}, URL: "http://hub/", Online: func() bool { return true }, BytesPerSecond: func() int64 { return 0 }}
-	s := telemetrytest.NewSite(t, uplink, time.Now().Add(-time.Hour), "n1")
-	s.Settings.Audit = true
-	s.Audit("n1", "first")
-	trade(s, 2)
-	h.wantLogs(s)
-	wantInStatus(t, s, "the hub does not know audit logs; try: upgrade the hub")
 }
