@@ -43,7 +43,6 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/worker"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/access"
-	"github.com/atollhq/atoll/fleet/internal/failurelog"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/link/channel"
 	"github.com/atollhq/atoll/fleet/link/content"
@@ -57,11 +56,8 @@ import (
 	"github.com/atollhq/atoll/internal/retry"
 )
 
-// Labels that the agent puts on what it applies.
-const (
-	LabelApp   = takeover.LabelApp
-	LabelPrune = takeover.LabelPrune // annotation or label; "never" keeps an object
-)
+// LabelApp is on what the agent applies.
+const LabelApp = takeover.LabelApp
 
 // KV is the site's datastore, as far as the agent needs it. Keys are its own; values may have 512 KiB.
 type KV interface {
@@ -232,7 +228,7 @@ func New(cfg Config) (*Agent, error) {
 		return nil, err
 	}
 	a := &Agent{cfg: cfg, log: cfg.Log, store: store, began: time.Now()}
-	remote := reach.SiteConfig{Kube: cfg.Kube, Most: cfg.Reach, Diagnose: cfg.Diagnose, FailureLog: failurelog.FindFunc(a.failureLog), Log: cfg.Log}
+	remote := reach.SiteConfig{Kube: cfg.Kube, Most: cfg.Reach, Diagnose: cfg.Diagnose, FailureLog: a.failureLog, Log: cfg.Log}
 	if a.reach, err = reach.NewSite(remote); err != nil {
 		return nil, err
 	}

@@ -19,8 +19,8 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 )
 
 var sitesResource = api.InventoryVersion.WithResource("sites")
@@ -267,8 +267,8 @@ func TestUsers(t *testing.T) {
 			t.Errorf("%s: %d %s", row.name, status, body)
 		}
 	}
-	var made hub.MadeUserToken
-	admin(t, http.MethodPost, "/v1/user-tokens", hub.NewUserToken{User: "alice", Groups: []string{"ops"}}, &made)
+	var made hubapi.MadeUserToken
+	admin(t, http.MethodPost, "/v1/user-tokens", hubapi.NewUserToken{User: "alice", Groups: []string{"ops"}}, &made)
 	if status, body := call(t, shared.nobody, made.Token, http.MethodGet, "/v1/whoami", nil); status != 200 || !strings.Contains(body, `"alice"`) || !strings.Contains(body, `"ops"`) {
 		t.Errorf("whoami: %d %s", status, body)
 	}

@@ -6,8 +6,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 )
 
 // What a site may fetch in a second is told to it when it says hello.
@@ -16,8 +16,8 @@ func TestSiteIsToldItsBudget(t *testing.T) {
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), declared, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "budget-a"}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "budget-a"}, &made)
 	shop := open(t, enrolShop(t, "", made.Text))
 	awaitPhase(t, "budget-a", "Connected")
 	var welcome wire.Welcome

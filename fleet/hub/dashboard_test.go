@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/hub/dashboard"
 )
 
@@ -25,14 +25,14 @@ type person struct {
 	t      *testing.T
 	client *http.Client
 	csrf   string
-	token  hub.MadeUserToken
+	token  hubapi.MadeUserToken
 }
 
 // signIn makes a user with a role and signs him in.
 func signIn(t *testing.T, name, role string) *person {
 	t.Helper()
 	p := &person{t: t}
-	admin(t, http.MethodPost, "/v1/user-tokens", hub.NewUserToken{User: name}, &p.token)
+	admin(t, http.MethodPost, "/v1/user-tokens", hubapi.NewUserToken{User: name}, &p.token)
 	if role != "" {
 		_, err := shared.kube.RbacV1().ClusterRoleBindings().Create(t.Context(), &rbacv1.ClusterRoleBinding{
 			ObjectMeta: metav1.ObjectMeta{Name: name}, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role},

@@ -17,7 +17,6 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/internal/failurelog"
 	"github.com/atollhq/atoll/fleet/link/reach"
@@ -46,15 +45,15 @@ func openCrashingShop(t *testing.T, name, region string, most access.Role, old b
 		Most: most, Log: slog.New(slog.DiscardHandler),
 	}
 	if !old {
-		cfg.FailureLog = failurelog.FindFunc(func(context.Context, string, wire.Digest, time.Time) (failurelog.Excerpt, error) {
+		cfg.FailureLog = failurelog.Finder(func(context.Context, string, wire.Digest, time.Time) (failurelog.Excerpt, error) {
 			return failurelog.Excerpt{Namespace: "default", Pod: "till", Container: "till", Lines: []string{"\x1b[31mpanic at " + name}}, nil
 		})
 	}
 	remote, err := reach.NewSite(cfg)
 	checktest.NoError(t, err)
 	makeSite(t, name, region)
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: name}, &made)
 	s := openWith(t, enrolShop(t, "", made.Text), func(mux *http.ServeMux) { mux.Handle(wire.PathReach+"/", remote) }, func(s *shop) {
 		var good wire.Digest
 		s.amend = func(_ *wire.Desired, r *wire.Report) {

@@ -67,8 +67,8 @@ func plantInRepository(t *testing.T) (c *clone, release string, store *shop) {
 	var key struct{ Recipient string }
 	admin(t, http.MethodGet, "/v1/secrets/recipient", nil, &key)
 	makeSite(t, leakSite, "south")
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: leakSite}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: leakSite}, &made)
 	shared.planted["enrolment token"] = made.Text
 	store = open(t, enrolShop(t, "", made.Text))
 	encrypted := checktest.Must(secrets.Encrypt([]byte(secretManifest("sealed", mark("encrypted value"))), []string{key.Recipient}, "", time.Now()))

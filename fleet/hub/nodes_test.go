@@ -12,8 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/link/proof"
 )
 
@@ -27,8 +27,8 @@ func TestSitesAsNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer watch.Stop()
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "node-a"}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "node-a"}, &made)
 	// Otherwise the shop would answer an earlier test's release, at any time, with a report that replaces those below.
 	shop := open(t, enrolShop(t, "", made.Text), func(s *shop) { s.manual = true })
 	awaitPhase(t, "node-a", "Connected")

@@ -178,8 +178,8 @@ func TestRequireBindsPushesAndLabels(t *testing.T) {
 		}
 	}
 	add("req-oslo", "eu")
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "req-oslo", Labels: map[string]string{"region": "us"}}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "req-oslo", Labels: map[string]string{"region": "us"}}, &made)
 	c.commit("inside", map[string]string{
 		"loyal/app.yaml": "require: region=eu\ntargets: [{sites: loyal=yes}]\n", "loyal/m.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: loyal}\n",
 	})

@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 )
 
 // clone is a working copy of somebody who may push.
@@ -28,8 +28,8 @@ type clone struct {
 // userURL is the address of a repository for a new user with a role.
 func userURL(t *testing.T, name, role, repository string) string {
 	t.Helper()
-	var made hub.MadeUserToken
-	admin(t, http.MethodPost, "/v1/user-tokens", hub.NewUserToken{User: name}, &made)
+	var made hubapi.MadeUserToken
+	admin(t, http.MethodPost, "/v1/user-tokens", hubapi.NewUserToken{User: name}, &made)
 	if role != "" {
 		_, err := shared.kube.RbacV1().ClusterRoleBindings().Create(t.Context(), &rbacv1.ClusterRoleBinding{
 			ObjectMeta: metav1.ObjectMeta{Name: name}, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role},
@@ -128,8 +128,8 @@ func TestPushReachesSites(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "push-a"}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "push-a"}, &made)
 	online := open(t, enrolShop(t, "", made.Text))
 	awaitPhase(t, "push-a", "Connected")
 
@@ -211,7 +211,7 @@ func TestPushReachesSites(t *testing.T) {
 	}
 
 	// The site that was away gets the newest when it comes, and one that gets the label later gets the app.
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "push-b"}, &made)
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "push-b"}, &made)
 	open(t, enrolShop(t, "", made.Text))
 	awaitRelease(t, "push-b", second)
 

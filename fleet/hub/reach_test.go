@@ -25,8 +25,8 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/link/reach"
 )
@@ -34,7 +34,7 @@ import (
 var grantsResource = api.GroupVersion.WithResource("grants")
 
 // userToken makes a token, and with a role a grant; the grant is in force when it returns.
-func userToken(t *testing.T, name, role, region string) hub.MadeUserToken {
+func userToken(t *testing.T, name, role, region string) hubapi.MadeUserToken {
 	t.Helper()
 	if role != "" {
 		spec := map[string]any{"role": role, "subjects": []any{map[string]any{"kind": "User", "name": name}}}
@@ -49,8 +49,8 @@ func userToken(t *testing.T, name, role, region string) hub.MadeUserToken {
 			_ = shared.objects.Resource(grantsResource).Delete(context.WithoutCancel(t.Context()), name, metav1.DeleteOptions{})
 		})
 	}
-	var made hub.MadeUserToken
-	admin(t, http.MethodPost, "/v1/user-tokens", hub.NewUserToken{User: name}, &made)
+	var made hubapi.MadeUserToken
+	admin(t, http.MethodPost, "/v1/user-tokens", hubapi.NewUserToken{User: name}, &made)
 	if role != "" {
 		eventually(t, "the grant of "+name, func() string {
 			if status, body := call(t, shared.nobody, made.Token, http.MethodGet, "/apis/inventory.atoll.dev/v1alpha1/sites", nil); status != http.StatusOK {
@@ -131,7 +131,7 @@ func TestGrantsBindPeopleToSites(t *testing.T) {
 		}
 	}
 	status, body := call(t, shared.nobody, vera.Token, http.MethodGet, "/v1/status", nil)
-	var st hub.Status
+	var st hubapi.Status
 	if err := json.Unmarshal([]byte(body), &st); err != nil || status != http.StatusOK || st.Total != 1 {
 		t.Errorf("status: %d %s", status, body)
 	}
@@ -254,8 +254,8 @@ func reachable(t *testing.T, name, region string, most access.Role) *kubeAPI {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: name}, &made)
 	openWith(t, enrolShop(t, "", made.Text), func(mux *http.ServeMux) { mux.Handle(wire.PathReach+"/", h) })
 	awaitPhase(t, name, "Connected")
 	return k

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
-	"github.com/atollhq/atoll/fleet/hub"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 )
 
@@ -23,7 +23,7 @@ func TestASiteThatLeftDoesNotCount(t *testing.T) {
 	expect := func(failing int) {
 		t.Helper()
 		eventually(t, fmt.Sprint("one healthy site, and failing ones: ", failing), func() string {
-			var st hub.Status
+			var st hubapi.Status
 			admin(t, http.MethodGet, "/v1/status", nil, &st)
 			totals := getRollout(t, release).Status.Totals
 			if st.Releases[release] != (sites.Progress{Sites: 1 + failing, Active: 1, Failed: failing}) || st.Targeted != 1+failing ||
@@ -35,7 +35,7 @@ func TestASiteThatLeftDoesNotCount(t *testing.T) {
 		})
 	}
 	expect(1)
-	admin(t, http.MethodPost, "/v1/sites/leaves/revoke", hub.Revocation{Reason: "atoll fleet leave", KeepToken: true}, nil)
+	admin(t, http.MethodPost, "/v1/sites/leaves/revoke", hubapi.Revocation{Reason: "atoll fleet leave", KeepToken: true}, nil)
 	expect(0)
 	if _, body := call(t, shared.http, "", http.MethodGet, "/v1/metrics/sites", nil); strings.Count(body, `site="leaves"`) != 1 {
 		t.Errorf("want only atoll_site_info for the site:\n%s", body)

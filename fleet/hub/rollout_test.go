@@ -20,8 +20,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/sim"
 )
 
@@ -34,8 +34,8 @@ func simulate(t *testing.T, name string, count int) *sim.Sim {
 	s, err := sim.New(sim.Config{
 		Hub: shared.url, Roots: shared.config.CAData, Sites: count, Name: name, Healthy: 50 * time.Millisecond, Bad: "broken-on-purpose", Log: slog.New(slog.DiscardHandler),
 		Tokens: func(_ context.Context, uses int) (string, error) {
-			var made hub.MadeToken
-			admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Labels: map[string]string{"wave": name}, Uses: uses}, &made)
+			var made hubapi.MadeToken
+			admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Labels: map[string]string{"wave": name}, Uses: uses}, &made)
 			return made.Text, nil
 		},
 	})
@@ -153,9 +153,9 @@ func waveConfig(text string) string {
 	return "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: waved, namespace: default}\ndata: {text: " + text + "}\n"
 }
 
-func whyOf(t *testing.T, site, app string) hub.Why {
+func whyOf(t *testing.T, site, app string) hubapi.Why {
 	t.Helper()
-	var w hub.Why
+	var w hubapi.Why
 	admin(t, http.MethodGet, "/v1/fleet/why?site="+site+"&app="+app, nil, &w)
 	return w
 }
@@ -174,9 +174,9 @@ func TestWaves(t *testing.T) {
 	if w := r.Status.Waves; len(w) != 3 || w[0].Sites != 4 || w[0].Healthy != 4 || w[1].Sites != 11 || w[1].Waiting != 11 || w[2].Sites != 15 {
 		t.Fatalf("waves: %+v", w)
 	}
-	var now hub.Status
+	var now hubapi.Status
 	admin(t, http.MethodGet, "/v1/status", nil, &now)
-	if !slices.ContainsFunc(now.Rollouts, func(r hub.Rollout) bool {
+	if !slices.ContainsFunc(now.Rollouts, func(r hubapi.Rollout) bool {
 		return r.Name == first && r.State == api.RolloutAwaitingApproval && r.Left == count-4
 	}) {
 		t.Errorf("the fleet's status has the rollouts %+v", now.Rollouts)
@@ -229,8 +229,8 @@ func TestWaves(t *testing.T) {
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), site("late-a", map[string]any{"wave": "waves"}, nil), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "late-a"}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "late-a"}, &made)
 	late := open(t, enrolShop(t, "", made.Text))
 	eventually(t, "the late one has the good release", func() string {
 		d, err := late.now()
@@ -427,9 +427,9 @@ func TestHold(t *testing.T) {
 		return ""
 	})
 	soon(t, name, map[string]any{"hold": true}, state(api.RolloutDone, "held after it was done"))
-	var now hub.Status
+	var now hubapi.Status
 	admin(t, http.MethodGet, "/v1/status", nil, &now)
-	if !slices.ContainsFunc(now.Rollouts, func(r hub.Rollout) bool { return r.Name == name && r.Hold }) {
+	if !slices.ContainsFunc(now.Rollouts, func(r hubapi.Rollout) bool { return r.Name == name && r.Hold }) {
 		t.Errorf("the fleet's status lacks the hold: %+v", now.Rollouts)
 	}
 	soon(t, name, map[string]any{"hold": false}, state(api.RolloutDone, "given to all sites"))

@@ -15,8 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/hubapi/runapi"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/sim"
 	"github.com/atollhq/atoll/internal/checktest"
 )
@@ -49,8 +49,8 @@ func addRuns(t *testing.T, sites ...string) {
 
 func simulateRegion(t *testing.T, region string) *sim.Sim {
 	t.Helper()
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Labels: map[string]string{"region": region}}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Labels: map[string]string{"region": region}}, &made)
 	s := checktest.Must(sim.New(sim.Config{
 		Hub: shared.url, Roots: shared.config.CAData, Sites: 1, Name: region, Log: slog.New(slog.DiscardHandler),
 		Tokens: func(context.Context, int) (string, error) { return made.Text, nil },

@@ -16,8 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/hub/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/internal/checktest"
@@ -54,9 +54,9 @@ func openTwoRegions(t *testing.T, root *person) (f twoRegions) {
 	for _, s := range []struct{ name, region string }{{otherSite, "north"}, {ownSite, "south"}} {
 		makeSite(t, s.name, s.region)
 		patchSite(t, s.name, fmt.Sprintf(`{"metadata":{"labels":{"city":%q}},"spec":{"variables":{"greeting":%[1]q}}}`, s.name))
-		var made hub.MadeToken
+		var made hubapi.MadeToken
 		for range 2 { // one stays unused
-			admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: s.name}, &made)
+			admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: s.name}, &made)
 		}
 		shop := open(t, enrolShop(t, "", made.Text))
 		shop.mu.Lock()

@@ -15,8 +15,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
@@ -32,8 +32,8 @@ func TestSecretsReachTheirSitesAlone(t *testing.T) {
 		if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), site(name, map[string]any{"vault": name}, nil), metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		var made hub.MadeToken
-		admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
+		var made hubapi.MadeToken
+		admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: name}, &made)
 		shops[name] = open(t, enrolShop(t, "", made.Text))
 		awaitPhase(t, name, "Connected")
 	}

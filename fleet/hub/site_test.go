@@ -19,8 +19,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/link/channel"
 	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/fleet/link/proof"
@@ -255,8 +255,8 @@ func TestEnrolment(t *testing.T) {
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), site("enrol-a", map[string]any{"region": "south"}, nil), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "enrol-a"}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "enrol-a"}, &made)
 	if !strings.Contains(made.Text, made.ID) || made.URL != shared.url {
 		t.Errorf("token: %+v", made)
 	}
@@ -279,7 +279,7 @@ func TestEnrolment(t *testing.T) {
 	shop = open(t, shop.id)
 	awaitPhase(t, "enrol-a", "Connected")
 
-	admin(t, http.MethodPost, "/v1/sites/enrol-a/revoke", hub.Revocation{Reason: "stolen"}, nil)
+	admin(t, http.MethodPost, "/v1/sites/enrol-a/revoke", hubapi.Revocation{Reason: "stolen"}, nil)
 	eventually(t, "the session of a revoked site", func() string {
 		if shop.client.Status().Online {
 			return "still online"
@@ -302,8 +302,8 @@ func TestEnrolment(t *testing.T) {
 func TestRevokedNameStaysRevoked(t *testing.T) {
 	group := func() string {
 		t.Helper()
-		var made hub.MadeToken
-		admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Uses: 5}, &made)
+		var made hubapi.MadeToken
+		admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Uses: 5}, &made)
 		return made.Text
 	}
 	enrolAs := func(token, name string) (wire.Enrolled, error) {
@@ -319,8 +319,8 @@ func TestRevokedNameStaysRevoked(t *testing.T) {
 	neighbour := open(t, enrolShop(t, "stolen-b", stolen))
 	awaitPhase(t, "stolen-a", "Connected")
 	awaitPhase(t, "stolen-b", "Connected")
-	var done hub.Revoked
-	admin(t, http.MethodPost, "/v1/sites/stolen-a/revoke", hub.Revocation{Reason: "stolen"}, &done)
+	var done hubapi.Revoked
+	admin(t, http.MethodPost, "/v1/sites/stolen-a/revoke", hubapi.Revocation{Reason: "stolen"}, &done)
 	if done.Ended == nil || len(done.Ended.Uses) != 2 {
 		t.Errorf("what came with the token: %+v", done.Ended)
 	}
@@ -349,8 +349,8 @@ func TestRevokedNameStaysRevoked(t *testing.T) {
 	if !neighbour.client.Status().Online {
 		t.Error("the neighbour, who came with the same token, is out too")
 	}
-	var own hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "stolen-a"}, &own)
+	var own hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "stolen-a"}, &own)
 	if answer, err := enrolAs(own.Text, ""); err != nil || answer.Site != "stolen-a" {
 		t.Errorf("the shop with a token of its own: %+v, %v", answer, err)
 	}
@@ -358,8 +358,8 @@ func TestRevokedNameStaysRevoked(t *testing.T) {
 
 // A token of a group brings sites that nobody declared, with its labels; who has no token waits for a person.
 func TestGroupsAndWaitingRoom(t *testing.T) {
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Labels: map[string]string{"group": "south"}, Uses: 2}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Labels: map[string]string{"group": "south"}, Uses: 2}, &made)
 	open(t, enrolShop(t, "group-a", made.Text))
 	open(t, enrolShop(t, "group-b", made.Text))
 	awaitPhase(t, "group-a", "Connected")
@@ -371,7 +371,7 @@ func TestGroupsAndWaitingRoom(t *testing.T) {
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), site("group-c", nil, nil), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Uses: 2}, &made)
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Uses: 2}, &made)
 	thief, err := enrol.NewIdentity(shared.url)
 	if err != nil {
 		t.Fatal(err)
@@ -400,7 +400,7 @@ func TestGroupsAndWaitingRoom(t *testing.T) {
 	if i := slices.IndexFunc(waiting.Items, func(w enrol.Waiting) bool { return w.ID == first.Code }); !first.Waiting || i < 0 || waiting.Items[i].Wish != "wait-a" {
 		t.Fatalf("waiting room: %+v, %+v", first, waiting.Items)
 	}
-	admin(t, http.MethodPost, "/v1/waiting/"+first.Code+"/approve", hub.Approval{Site: "wait-a", Labels: map[string]string{"from": "room"}}, nil)
+	admin(t, http.MethodPost, "/v1/waiting/"+first.Code+"/approve", hubapi.Approval{Site: "wait-a", Labels: map[string]string{"from": "room"}}, nil)
 	if second := ask(); second.Waiting || second.Site != "wait-a" || len(second.Certificate) == 0 {
 		t.Errorf("after the approval: %+v", second)
 	}

@@ -10,8 +10,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/link/channel"
 	"github.com/atollhq/atoll/internal/contract/backup"
 )
@@ -21,8 +21,8 @@ func TestASiteStoresBackupsOverItsConnection(t *testing.T) {
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), site(name, nil, nil), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: name}, &made)
 	connection := open(t, enrolShop(t, "", made.Text)).client
 	awaitPhase(t, name, "Connected")
 	backupsOf := func(site string) backup.HubClient {

@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/internal/checktest"
 )
 
@@ -69,8 +69,8 @@ func TestNoSiteSkipsAKubernetesMinor(t *testing.T) {
 		checktest.NoError(t, err)
 	}
 	join := func(name, kubernetes string) *shop {
-		var made hub.MadeToken
-		admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
+		var made hubapi.MadeToken
+		admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: name}, &made)
 		return open(t, enrolShop(t, "", made.Text), runs(kubernetes))
 	}
 	c := fleetClone(t, "skew")

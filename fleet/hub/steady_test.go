@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 )
 
 // keptMap is a file of the app "kept", or of another name.
@@ -31,8 +31,8 @@ func joinShop(t *testing.T, name, label string) *shop {
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), site(name, map[string]any{label: "yes"}, nil), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: name}, &made)
 	s := open(t, enrolShop(t, "", made.Text))
 	eventually(t, name+" connects", func() string {
 		if status := s.client.Status(); !status.Online {
@@ -191,9 +191,9 @@ func TestAnAppThatIsHaltedStaysWhereItRuns(t *testing.T) {
 func (s *shop) rebuilt() *shop {
 	s.t.Helper()
 	s.close()
-	admin(s.t, http.MethodPost, "/v1/sites/"+s.id.Site+"/revoke", hub.Revocation{Reason: "burnt down"}, nil)
-	var made hub.MadeToken
-	admin(s.t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: s.id.Site}, &made)
+	admin(s.t, http.MethodPost, "/v1/sites/"+s.id.Site+"/revoke", hubapi.Revocation{Reason: "burnt down"}, nil)
+	var made hubapi.MadeToken
+	admin(s.t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: s.id.Site}, &made)
 	return open(s.t, enrolShop(s.t, "", made.Text))
 }
 

@@ -19,9 +19,9 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/link/reach"
@@ -70,8 +70,8 @@ func openAccessFleet(t *testing.T) (f accessFleet) {
 	for name, region := range map[string]string{otherSite: "north", ownSite: "south"} {
 		makeSite(t, name, region)
 		patchSite(t, name, `{"spec":{"variables":{"currency":"EUR","hushword":"hush"}}}`)
-		var made hub.MadeToken
-		admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
+		var made hubapi.MadeToken
+		admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: name}, &made)
 		s := openWith(t, enrolShop(t, "", made.Text), func(mux *http.ServeMux) { mux.Handle(wire.PathReach+"/", site) }, func(s *shop) {
 			s.sick["till"], s.sick["hush-screen"] = "hush, the till", "hush, the screen"
 			s.amend = func(_ *wire.Desired, r *wire.Report) {
@@ -238,8 +238,8 @@ func TestATeamSteersItsOwnRollouts(t *testing.T) {
 	f.platform.commit("waves", map[string]string{"fleet.yaml": twoTeams + "strategy: {waves: [{count: 1, approval: true}]}\n"})
 	f.platform.release()
 	makeSite(t, "second", "south")
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "second"}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "second"}, &made)
 	open(t, enrolShop(t, "", made.Text))
 	lea.await("/v1/sites/second/apps", "healthy")
 	f.own.commit("unapproved", map[string]string{"points/a.yaml": teamMap("points", "2")})

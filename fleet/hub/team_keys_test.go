@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/fetch"
@@ -30,7 +31,7 @@ import (
 func keyHolder(t *testing.T, name, role string, teams ...string) *person {
 	t.Helper()
 	p, grants := &person{t: t}, "/apis/"+api.GroupVersion.String()+"/teamgrants"
-	admin(t, http.MethodPost, "/v1/user-tokens", hub.NewUserToken{User: name}, &p.token)
+	admin(t, http.MethodPost, "/v1/user-tokens", hubapi.NewUserToken{User: name}, &p.token)
 	for _, team := range teams {
 		admin(t, http.MethodPost, grants, json.RawMessage(fmt.Sprintf(
 			`{"apiVersion":%q,"kind":"TeamGrant","metadata":{"name":"%s-%s"},"spec":{"team":%[3]q,"role":%q,"subjects":[{"kind":"User","name":%[2]q}]}}`,

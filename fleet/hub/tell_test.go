@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 )
 
 // nudge changes something, after which the hub reads what others have written into its database.
@@ -26,8 +26,8 @@ func nudge(t *testing.T, name string) {
 
 // Another hub on the same database says that this one is dead, and later that a site was revoked.
 func TestWhatAnotherHubSaysOfASite(t *testing.T) {
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "other-a"}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "other-a"}, &made)
 	shop := open(t, enrolShop(t, "", made.Text))
 	awaitPhase(t, "other-a", "Connected")
 	other := openStore(t, filepath.Join(shared.dir, "sites.db"))
@@ -62,8 +62,8 @@ func TestASiteIsToldAgain(t *testing.T) {
 	c := fleetClone(t, "teller")
 	c.commit("told", map[string]string{"apps/told/app.yaml": "targets: [{sites: told=yes}]\n", "apps/told/settings.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: told, namespace: default}\n"})
 	c.release()
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "told-a"}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "told-a"}, &made)
 	var pokes atomic.Int32
 	openWith(t, enrolShop(t, "", made.Text), func(mux *http.ServeMux) {
 		mux.HandleFunc("POST told-a"+wire.PathPoke, func(http.ResponseWriter, *http.Request) {

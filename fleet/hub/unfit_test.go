@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 )
 
 // A site that lacks what one app requires goes without that app alone, says so, and is in nobody's way.
@@ -25,8 +25,8 @@ func TestASiteWithoutARequiredVariable(t *testing.T) {
 		if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), o, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		var made hub.MadeToken
-		admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
+		var made hubapi.MadeToken
+		admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: name}, &made)
 		return open(t, enrolShop(t, "", made.Text))
 	}
 	manifest := "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s, namespace: default}\ndata: {a: %q}\n"
@@ -64,7 +64,7 @@ func TestASiteWithoutARequiredVariable(t *testing.T) {
 	if got := whyOf(t, "unfit-bare", "needs").Why; !strings.HasPrefix(got, why) {
 		t.Errorf("why of the app says %q", got)
 	}
-	var all hub.Status
+	var all hubapi.Status
 	admin(t, http.MethodGet, "/v1/status", nil, &all)
 	if !strings.Contains(fmt.Sprint(all.Troubles), "unfit-bare needs: "+why) {
 		t.Errorf("the fleet's troubles: %v", all.Troubles)
@@ -126,8 +126,8 @@ func TestAnArchiveThatCannotBeFetched(t *testing.T) {
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), site("arch-new", map[string]any{"arch": "yes"}, nil), metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: "arch-new"}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: "arch-new"}, &made)
 	open(t, enrolShop(t, "", made.Text))
 	awaitRelease(t, "arch-new", release)
 	<-time.After(3 * time.Second)

@@ -20,8 +20,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/activator/activation"
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/fleet/internal/window"
 	"github.com/atollhq/atoll/internal/checktest"
 )
@@ -42,8 +42,8 @@ func openStagingShop(t *testing.T, name, zone string) *stagingShop {
 	if _, err := shared.objects.Resource(sitesResource).Create(t.Context(), object, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	var made hub.MadeToken
-	admin(t, http.MethodPost, "/v1/enrol-tokens", hub.NewToken{Site: name}, &made)
+	var made hubapi.MadeToken
+	admin(t, http.MethodPost, "/v1/enrol-tokens", hubapi.NewToken{Site: name}, &made)
 	s := &stagingShop{shop: open(t, enrolShop(t, "", made.Text)), running: map[string]wire.Digest{}}
 	s.change(func() { s.amend = s.decide })
 	return s
@@ -184,7 +184,7 @@ func TestWindows(t *testing.T) {
 	checktest.NoError(t, shared.objects.Resource(windowsResource).Delete(t.Context(), "stocktaking", metav1.DeleteOptions{}))
 	other.awaitRunning("version-2")
 	awaitRollout(t, second, api.RolloutDone)
-	var fleet hub.Status
+	var fleet hubapi.Status
 	if admin(t, http.MethodGet, "/v1/status", nil, &fleet); fleet.OnHold != 1 || fleet.Staged != 1 || !current.runs("version-1") {
 		t.Errorf("the fleet's status: %+v", fleet)
 	}

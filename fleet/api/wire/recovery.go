@@ -172,13 +172,7 @@ func SealOrders(o *Orders, key ed25519.PrivateKey) (Envelope, error) {
 	return Envelope{Payload: payload, Signature: signature, KeyID: KeyID(key.Public().(ed25519.PublicKey))}, nil
 }
 
-// OpenOrders checks the signature, and that the orders answer this site's request. Errors: ErrSignature.
-func OpenOrders(e Envelope, keys []PublicKey, site, nonce string) ([]Order, error) {
-	o, err := ReadOrders(e, keys, site, nonce)
-	return o.Orders, err
-}
-
-// ReadOrders is OpenOrders for the whole document.
+// ReadOrders checks the signature, and that the orders answer this site's request. Errors: ErrSignature.
 func ReadOrders(e Envelope, keys []PublicKey, site, nonce string) (Orders, error) {
 	if !e.signedBy(keys, ordersContext) {
 		return Orders{}, ErrSignature

@@ -77,7 +77,7 @@ const (
 // MaxExpiring bounds Expiring.Certificates.
 const MaxExpiring = 16
 
-// Expiring lists the owner's certificates that expire soon. Trade holds a pointer to it, and so stays comparable.
+// Expiring lists the owner's certificates that expire soon.
 type Expiring struct {
 	Certificates []ExpiringCertificate `json:"certificates"` // the first to expire first
 }

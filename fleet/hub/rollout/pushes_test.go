@@ -2,6 +2,7 @@ package rollout_test
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -80,7 +81,7 @@ func (b *branch) push() string {
 		b.order, b.wave = rollout.Assign(b.choices, sites, fmt.Sprint(b.pushes))
 		b.status = rollout.Status{}
 	} else {
-		b.order, b.wave = rollout.Widen(b.order, b.wave, len(b.choices)-1, sites)
+		b.order, b.wave = widen(b.order, b.wave, len(b.choices)-1, sites)
 	}
 	return what
 }
@@ -188,4 +189,15 @@ func TestPushesBeforeAnApproval(t *testing.T) {
 			b.wave = nil
 		}
 	}
+}
+
+// widen adds the sites that a rollout is for since it began to its last wave: they are told after all others, and judged like them.
+func widen(order []string, wave map[string]int, last int, sites []rollout.Candidate) ([]string, map[string]int) {
+	order, wave = slices.Clone(order), maps.Clone(wave)
+	for _, s := range sites {
+		if _, member := wave[s.Name]; !member {
+			order, wave[s.Name] = append(order, s.Name), last
+		}
+	}
+	return order, wave
 }

@@ -3,7 +3,6 @@ package rollout
 import (
 	"cmp"
 	"hash/fnv"
-	"maps"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/labels"
@@ -15,11 +14,6 @@ type Choice struct {
 	Cohort  string
 	Percent int // of those chosen; without selector and cohort, of all, those of the waves before counted
 	Count   int
-}
-
-// TakesRest tells whether no site is left after the wave.
-func (c Choice) TakesRest() bool {
-	return c.Sites == nil && c.Cohort == "" && c.Count == 0 && (c.Percent == 0 || c.Percent == 100)
 }
 
 // Candidate is a site that a rollout is for.
@@ -104,17 +98,6 @@ func Assign(waves []Choice, sites []Candidate, seed string) (order []string, wav
 	for _, s := range all {
 		wave[s.Name] = s.wave
 		order = append(order, s.Name)
-	}
-	return order, wave
-}
-
-// Widen adds the sites that a rollout is for since it began to its last wave: they are told after all others, and judged like them.
-func Widen(order []string, wave map[string]int, last int, sites []Candidate) ([]string, map[string]int) {
-	order, wave = slices.Clone(order), maps.Clone(wave)
-	for _, s := range sites {
-		if _, member := wave[s.Name]; !member {
-			order, wave[s.Name] = append(order, s.Name), last
-		}
 	}
 	return order, wave
 }

@@ -21,9 +21,12 @@ func TestAssignedAppsAreTheDesiredApps(t *testing.T) {
 			}},
 			{Site: "plain", Release: "r-1", Apps: []wire.App{app("pos", "1", nil)}},
 		}))
-		wantDigests, wantValues, err := s.DesiredApps(ctx)
-		if err != nil || wantValues["a"]["web"]["shop"] != "A" {
-			t.Fatal(wantValues, err)
+		wantDigests, wantValues := map[string]map[string]wire.Digest{}, map[string]map[string]map[string]any{}
+		for _, site := range []string{"a", "plain"} {
+			wantDigests[site], wantValues[site] = map[string]wire.Digest{}, map[string]map[string]any{}
+			for _, a := range checktest.Must(s.Desired(ctx, site)).Apps {
+				wantDigests[site][a.Name], wantValues[site][a.Name] = a.Bundle, a.Variables
+			}
 		}
 		digests, valuesAt, err := s.AssignedApps(ctx)
 		if err != nil || !reflect.DeepEqual(digests, wantDigests) {

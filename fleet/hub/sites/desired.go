@@ -215,19 +215,6 @@ func (s *Store) Desired(ctx context.Context, site string) (*wire.Desired, error)
 	return st.Desired(ctx)
 }
 
-// DesiredApps returns which bundle each app of each site is to run, and with which values of variables. Equal maps may be shared.
-func (s *Store) DesiredApps(ctx context.Context) (digests map[string]map[string]wire.Digest, values map[string]map[string]map[string]any, err error) {
-	values = map[string]map[string]map[string]any{}
-	digests, err = s.eachAssigned(ctx, func(site, own string) (err error) {
-		values[site], err = decodeVariables(own)
-		return err
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	return digests, values, nil
-}
-
 // Generation returns which generation a site should have; 0 when it has never been told anything. Errors: ErrNotFound.
 func (s *Store) Generation(ctx context.Context, site string) (generation int64, err error) {
 	err = s.db.row(ctx, `SELECT coalesce((SELECT generation FROM site_desired WHERE site = sites.id), 0) FROM sites WHERE name = ?`, site).Scan(&generation)

@@ -27,7 +27,7 @@ type failureLogs struct {
 func (f failureLogs) serve(w http.ResponseWriter, r *http.Request, who person) {
 	query := r.URL.Query()
 	at, _ := time.Parse(time.RFC3339, query.Get("at")) // the hub has checked it
-	e, err := f.cfg.FailureLog.Find(r.Context(), query.Get("app"), wire.Digest(query.Get("bundle")), at)
+	e, err := f.cfg.FailureLog(r.Context(), query.Get("app"), wire.Digest(query.Get("bundle")), at)
 	allowed := true
 	if err == nil && e.Pod != "" {
 		allowed, err = f.mayRead(r.Context(), who, r.Header.Get(wire.HeaderReachSession), e)

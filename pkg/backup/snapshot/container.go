@@ -184,15 +184,6 @@ func (o *opener) end() error {
 	return io.EOF
 }
 
-// ReadHeader returns what a snapshot says about itself, unchecked.
-func ReadHeader(r io.Reader) (Header, error) {
-	o, err := newOpener(r)
-	if err != nil {
-		return Header{}, err
-	}
-	return o.Header, nil
-}
-
 // Check reads a snapshot to its end and returns its header and who signed it. It needs no key: a copy can be checked wherever it
 // lies. Errors: ErrDamaged, ErrNewer.
 func Check(r io.Reader) (Header, Signer, error) {

@@ -245,7 +245,7 @@ func TestNewerForm(t *testing.T) {
 	dir := site(t)
 	_, data := save(t, maker(dir, []byte("rows")))
 	binary.BigEndian.PutUint32(data[8:], 2)
-	if _, err := snapshot.ReadHeader(bytes.NewReader(data)); !errors.Is(err, snapshot.ErrNewer) || remedy.Of(err) == "" {
+	if _, _, err := snapshot.Check(bytes.NewReader(data)); !errors.Is(err, snapshot.ErrNewer) || remedy.Of(err) == "" {
 		t.Errorf("%v", err)
 	}
 }

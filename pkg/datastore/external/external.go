@@ -121,8 +121,3 @@ func Serve(ctx context.Context, cfg Config, g *grpc.Server, listeners []net.List
 	timer.Stop()
 	return err
 }
-
-// RegisterWatch registers the watch service of this package for a kine database that somebody else opened.
-func RegisterWatch(g *grpc.Server, backend server.Backend, log *slog.Logger) {
-	etcdserverpb.RegisterWatchServer(g, &watchServer{backend: backend, notify: notifyInterval, log: log})
-}

@@ -50,24 +50,6 @@ func Forward(root string, ipv4, ipv6 bool) error {
 	return ensure(root, "net/ipv6/conf/all/forwarding", "1")
 }
 
-// Loosen lets packets in on an interface although the answer would leave by another, as happens on machines with several
-// networks. It only acts where the kernel is strict (rp_filter=1). root is /proc/sys.
-func Loosen(root, iface string) error {
-	all, err := read(root, "net/ipv4/conf/all/rp_filter")
-	if err != nil {
-		return fmt.Errorf("read net.ipv4.conf.all.rp_filter: %w", err)
-	}
-	key := "net/ipv4/conf/" + iface + "/rp_filter"
-	own, err := read(root, key)
-	if err != nil {
-		return fmt.Errorf("read rp_filter of %s: %w", iface, err)
-	}
-	if max(all, own) != "1" { // the kernel takes the larger of the two; 2 is loose
-		return nil
-	}
-	return ensure(root, key, "2")
-}
-
 func read(root, key string) (string, error) {
 	b, err := os.ReadFile(filepath.Join(root, key))
 	return strings.TrimSpace(string(b)), err

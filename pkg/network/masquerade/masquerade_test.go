@@ -208,13 +208,6 @@ func TestForward(t *testing.T) {
 			t.Errorf("%s is %s, want %s", key, got, want)
 		}
 	}
-	ns.Sysctl("net/ipv4/conf/lo/rp_filter", "1")
-	if err := ns.Do(func() error { return masquerade.Loosen("/proc/sys", "lo") }); err != nil {
-		t.Fatal(err)
-	}
-	if got := get("net/ipv4/conf/lo/rp_filter"); got != "2" {
-		t.Errorf("rp_filter is %s, want 2", got)
-	}
 }
 
 // TestReadOnlySettings mounts /proc/sys read-only, as container engines do.

@@ -51,7 +51,7 @@ type Overlay struct {
 	cfg Config
 	log *slog.Logger
 
-	report *func(repaired []string, fault error) // a pointer keeps the type comparable
+	report func(repaired []string, fault error) // may be nil
 	tunnel atomic.Pointer[tunnel]
 
 	changed chan struct{}
@@ -101,7 +101,7 @@ func (o *Overlay) Run(ctx context.Context, ready func()) error {
 	}
 	kept := &keeper{Manager: manager, backend: o.cfg.Backend, link: *iface.Iface, gone: cancel, log: o.log, changed: o.changed}
 	if o.report != nil {
-		kept.report = *o.report
+		kept.report = o.report
 		defer kept.report(nil, nil)
 	}
 	be, err := backend.NewManager(ctx, kept, iface).GetBackend(settings.BackendType)

@@ -32,7 +32,7 @@ func (k *keeper) GetNetworkConfig(ctx context.Context) (*subnet.Config, error) {
 
 // ReportRoutes sets the function that learns which routes to other nodes were restored, and which are missing. Call
 // ReportRoutes before Run.
-func (o *Overlay) ReportRoutes(report func(repaired []string, fault error)) { o.report = &report }
+func (o *Overlay) ReportRoutes(report func(repaired []string, fault error)) { o.report = report }
 
 func (o *Overlay) rememberTunnel(own *lease.Lease) error {
 	if o.cfg.Backend != "vxlan" {

@@ -155,9 +155,9 @@ func (w *world) ask(site string, report wire.RecoveryReport) []wire.Order {
 	w.t.Helper()
 	var envelope wire.Envelope
 	w.must(w.serve(w.as(site), http.MethodPost, wire.PathRecovery, report, &envelope))
-	orders, err := wire.OpenOrders(envelope, []wire.PublicKey{wire.NamePublicKey(w.key.Public().(ed25519.PublicKey))}, site, "")
+	orders, err := wire.ReadOrders(envelope, []wire.PublicKey{wire.NamePublicKey(w.key.Public().(ed25519.PublicKey))}, site, "")
 	w.must(err)
-	return orders
+	return orders.Orders
 }
 
 // expect compares the actions of the sites a, b and c; "-" is no order.

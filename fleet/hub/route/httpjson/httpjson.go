@@ -40,17 +40,3 @@ func WriteProblem(w http.ResponseWriter, status int, err error) {
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(wire.Problem{Status: status, Detail: err.Error(), Remedy: remedy.Of(err)})
 }
-
-// WriteList sends {"items": [...]}, or a problem if err is set.
-func WriteList[T any](w http.ResponseWriter, items []T, err error) {
-	if err != nil {
-		WriteProblem(w, http.StatusInternalServerError, err)
-		return
-	}
-	if items == nil {
-		items = []T{}
-	}
-	Write(w, http.StatusOK, struct {
-		Items []T `json:"items"`
-	}{items})
-}
