@@ -114,7 +114,7 @@ func printHosts(w io.Writer, rows []hostRow) error {
 	return table.Flush()
 }
 
-// noteOlderRunc stays out of the table, whose columns scripts read.
+// noteOlderRunc sums up the pods on an older runc, with the remedy.
 func noteOlderRunc(w io.Writer, rows []hostRow) {
 	pods, nodes := 0, 0
 	for _, r := range rows {

@@ -51,7 +51,7 @@ func fleetWindow(s Streams) *cli.Command {
 
 func printWindows(out io.Writer, windows []api.Window, sites []api.Site) error {
 	tw := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "NAME\tKIND\tDAYS\tHOURS\tDATES\tSELECTOR\tSITES\tDECLARED IN")
+	fmt.Fprintln(tw, "NAME\tKIND\tDAYS\tHOURS\tDATES\tSELECTOR\tSITES\tDECLARED IN\tAPPS")
 	noZone := map[string]bool{}
 	for i := range windows {
 		w, selector, selected := &windows[i], labels.Everything(), 0
@@ -72,15 +72,9 @@ func printWindows(out io.Writer, windows []api.Window, sites []api.Site) error {
 		if w.Labels[api.LabelDeclared] != "" {
 			origin = repo.FleetFile
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", w.Name, w.Spec.Kind, cmp.Or(strings.Join(w.Spec.Days, ","), "all"),
-			span(w.Spec.From, w.Spec.To), span(w.Spec.FirstDay, w.Spec.LastDay), cmp.Or(selector.String(), "all"), selected, origin)
-	}
-	separator := "\n" // scripts rely on the table's columns, so the apps follow the table
-	for i := range windows {
-		if rule := repo.WindowRule(&windows[i]); window.SelectsApps(rule) {
-			fmt.Fprintf(tw, "%s%s applies to %s\n", separator, rule.Name, window.DescribeApps(rule))
-			separator = ""
-		}
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", w.Name, w.Spec.Kind, cmp.Or(strings.Join(w.Spec.Days, ","), "all"),
+			span(w.Spec.From, w.Spec.To), span(w.Spec.FirstDay, w.Spec.LastDay), cmp.Or(selector.String(), "all"), selected, origin,
+			window.DescribeApps(repo.WindowRule(w)))
 	}
 	if err := tw.Flush(); err != nil || len(noZone) == 0 {
 		return err

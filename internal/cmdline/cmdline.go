@@ -19,7 +19,7 @@ func Run(ctx context.Context, app *cli.App, args []string) error {
 		return nil
 	}
 	l := scan(app, args[1:])
-	if err := cmp.Or(l.checkCommand(), l.joinSelectors(), l.checkOutput(app.ErrWriter)); err != nil {
+	if err := cmp.Or(l.checkCommand(), l.joinSelectors(), l.checkOutput()); err != nil {
 		return err
 	}
 	l.warnOfRepeatedSite(app.ErrWriter)

@@ -2,7 +2,6 @@ package cmdline
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -15,18 +14,12 @@ import (
 type outputFlag struct {
 	*cli.StringFlag
 	formats []string
-	lenient bool
 }
 
 // Output declares --output and -o, with the formats besides table. Run refuses any other format before the command
 // acts, because some results, such as a new token, can be printed only once.
-func Output(formats ...string) cli.Flag { return newOutput(formats, false) }
-
-// LenientOutput is Output for the released commands that print a table for an unknown format. Run only warns.
-func LenientOutput(formats ...string) cli.Flag { return newOutput(formats, true) }
-
-func newOutput(formats []string, lenient bool) *outputFlag {
-	f := &outputFlag{formats: append([]string{"table"}, formats...), lenient: lenient}
+func Output(formats ...string) cli.Flag {
+	f := &outputFlag{formats: append([]string{"table"}, formats...)}
 	f.StringFlag = &cli.StringFlag{Name: "output", Aliases: []string{"o"}, Usage: "format: " + f.choices(), Value: "table"}
 	return f
 }
@@ -47,7 +40,7 @@ func attachedOutput(flags []cli.Flag, arg string) (item, bool) {
 }
 
 // checkOutput checks the last --output, which is the one that counts.
-func (l *line) checkOutput(w io.Writer) error {
+func (l *line) checkOutput() error {
 	for n, i := range slices.Backward(l.items) {
 		f, ok := i.flag.(*outputFlag)
 		switch {
@@ -56,8 +49,6 @@ func (l *line) checkOutput(w io.Writer) error {
 		case slices.Contains(f.formats, i.value):
 		case i.value == "wide", i.value == "": // this table has no further columns
 			l.items[n].text = []string{"--" + flagName(i.text[0]), "table"}
-		case f.lenient:
-			fmt.Fprintf(w, "Warning: there is no output format %q; use %s\n", i.value, f.choices())
 		default:
 			return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no output format %q", i.value), "use %s", f.choices()))
 		}

@@ -41,7 +41,7 @@ func certificateCommand(s Streams) *cli.Command {
 				Name:        "check",
 				Usage:       "list all certificates with their expiry; exit code 3 if one needs attention",
 				Description: "Examples:\n\n   sudo atoll certificate check\n   sudo atoll certificate check -o json",
-				Flags:       append([]cli.Flag{cmdline.LenientOutput("json")}, config.FlagsNamed("data-dir")...),
+				Flags:       append([]cli.Flag{cmdline.Output("json")}, config.FlagsNamed("data-dir")...),
 				Action: func(c *cli.Context) error {
 					dir, err := dataDirOf(c)
 					if err != nil {

@@ -25,7 +25,7 @@ func checkConfigCommand(s Streams) *cli.Command {
 		Usage:       "check the settings and whether this machine can run a node",
 		Description: "Exit code 2 if the settings are invalid, 3 if something prevents a node from working. Run as root: some checks probe the kernel.\n\nExamples:\n\n   sudo atoll check-config\n   sudo atoll check-config --role agent -o json",
 		Flags: append([]cli.Flag{
-			cmdline.LenientOutput("json"),
+			cmdline.Output("json"),
 			roleFlag(),
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {

@@ -34,7 +34,7 @@ func configCommand(s Streams) *cli.Command {
 			Description: "With sudo, the output includes the flags and environment of the installed service, which only root can read.\n\n" +
 				"Examples:\n\n   sudo atoll config view\n   atoll config view --role agent -o json",
 			Flags: append([]cli.Flag{
-				cmdline.LenientOutput("json"),
+				cmdline.Output("json"),
 				roleFlag(),
 			}, config.FlagsNamed("data-dir")...),
 			Action: func(c *cli.Context) error {

@@ -56,7 +56,7 @@ func memberList(s Streams) *cli.Command {
 		Name:        "list",
 		Usage:       "list the servers of this site",
 		Description: "Example:\n\n   sudo atoll member list",
-		Flags:       []cli.Flag{cmdline.LenientOutput("json")},
+		Flags:       []cli.Flag{cmdline.Output("json")},
 		Action: func(c *cli.Context) error {
 			ctx, cancel := context.WithTimeout(c.Context, memberWithin)
 			defer cancel()

@@ -100,7 +100,7 @@ func tokenList(s Streams) *cli.Command {
 		Name:        "list",
 		Usage:       "list expiring tokens, without their secrets",
 		Description: "Example:\n\n   sudo atoll token list",
-		Flags:       append([]cli.Flag{cmdline.LenientOutput("json")}, config.FlagsNamed("data-dir")...),
+		Flags:       append([]cli.Flag{cmdline.Output("json")}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			store, _, err := tokenStore(c)
 			if err != nil {

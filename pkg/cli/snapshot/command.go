@@ -170,7 +170,7 @@ func listCommand(s Streams, at Sockets) *cli.Command {
 		Aliases:     []string{"ls"},
 		Usage:       "list the snapshots on this server",
 		Description: "Examples:\n\n   sudo atoll snapshot list\n   sudo atoll snapshot list --dir /media/usb -o json",
-		Flags:       flags(cmdline.LenientOutput("json")),
+		Flags:       flags(cmdline.Output("json")),
 		Action: func(c *cli.Context) error {
 			_, folder, err := place(c, at)
 			if err != nil {
