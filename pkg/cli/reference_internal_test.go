@@ -31,10 +31,10 @@ const referenceIntro = `Results go to standard output, everything else to standa
 
 | Exit code | Meaning |
 |---|---|
-| 0 | Success. |
-| 1 | The command failed. |
-| 2 | Invalid flags, arguments or configuration. |
-| 3 | A check ran and found problems. |
+| %d | Success. |
+| %d | The command failed. |
+| %d | Invalid flags, arguments or configuration. |
+| %d | A check ran and found problems. |
 
 ` + conventions
 
@@ -148,7 +148,7 @@ func (r reference) writePage(name string, group *cli.Command) {
 		p.described[f] = toRoot + "#common-flags"
 	}
 	if name == "atoll" {
-		p.printf("# Command line\n\n%s\n\n%s", generatedNote, referenceIntro)
+		p.printf("# Command line\n\n%s\n\n"+referenceIntro, generatedNote, exitDone, exitFailed, exitUsage, exitProblems)
 	} else {
 		p.printf("# %s\n\n%s\n", name, generatedNote)
 		p.command(name, group)
