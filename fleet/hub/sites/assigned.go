@@ -7,7 +7,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// AssignedApps is DesiredApps for a caller that goes through the sites one by one. valuesAt holds only one site's values
+// AssignedApps returns which bundle each app of each site is to run. valuesAt holds only one site's values
 // in decoded form, and must not be called concurrently.
 func (s *Store) AssignedApps(ctx context.Context) (
 	digests map[string]map[string]wire.Digest, valuesAt func(site, app string) map[string]any, err error,

@@ -9,7 +9,7 @@ import (
 	"github.com/atollhq/atoll/internal/checktest"
 )
 
-func TestAssignedAppsAreTheDesiredApps(t *testing.T) {
+func TestAssignedAppsAreThoseOfTheDesiredState(t *testing.T) {
 	both(t, func(t *testing.T, open func() *sites.Store) {
 		s, ctx := open(), t.Context()
 		create(t, s, site("a"), site("plain"), site("unassigned"))
