@@ -39,7 +39,7 @@ func (t *Table) decode(data []byte, name string) (string, error) {
 	}
 	var damaged []int
 	for i, line := range bytes.Split(text, []byte("\n")) {
-		if bytes.ContainsAny(line, "\x00\x1b\ufffd") { // U+FFFD also matches any invalid byte
+		if bytes.ContainsAny(line, "\x00\ufffd") { // U+FFFD also matches any invalid byte
 			damaged = append(damaged, i+1)
 		}
 	}
