@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/render/apart"
 	"github.com/atollhq/atoll/fleet/render/helm/helmchart"
+	"github.com/atollhq/atoll/fleet/render/patch"
 	"github.com/atollhq/atoll/fleet/render/textfile"
 )
 
@@ -83,7 +84,7 @@ func runKustomize(files fs.FS, folder string, restrictions types.LoadRestriction
 	tree := &kustomizeFS{files: files, extra: map[string][]byte{build + "/kustomization.yaml": []byte(top)}}
 	options := krusty.MakeDefaultOptions()
 	options.LoadRestrictions = restrictions
-	built, err := krusty.MakeKustomizer(options).Run(tree, build)
+	built, err := patch.Kustomize(options, tree, build)
 	if err != nil {
 		return nil, err
 	}

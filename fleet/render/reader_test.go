@@ -144,6 +144,7 @@ func TestWhatAnEngineWouldMisread(t *testing.T) {
 		"NEL line ends":      {kustomized("", strings.ReplaceAll(configMap+"---\n"+greeting, "\n", "\u0085")), "accepted|Grüße"},
 		"U+2028 line ends":   {kustomized("", strings.ReplaceAll(configMap+"---\n"+greeting, "\n", "\u2028")), "accepted|Grüße"},
 		"NEL in a chart":     {chartRepo("", strings.ReplaceAll(configMap+"---\n"+greeting, "\n", "\u0085")), "warning|Helm ignores the text"},
+		"a comma in a name":  {kustomized("namespace: a,b\nnamePrefix: a\npatches: [{target: {name: a}, patch: '[]'}]", greeting), "refused|a comma"},
 		"an inline date":     {kustomized(fmt.Sprintf("patches: [{patch: %q}]", mapWith("greeting", "a: 2026-01-02")), greeting), `"a":"2026-01-02"`},
 		"lines after a date": {kustomized("", "# a\n\n\n"+mapWith("m", "a: 2026-01-02")+"odd: 1"), "refused: web/raw/m.yaml:8: odd"},
 		"only a mark":        {rawRepo("", greeting, "web/raw/n.yaml", "\xff\xfe"), "warning: web/raw/n.yaml: is empty"},

@@ -121,6 +121,17 @@ func selectorOf(p wire.ObjectPatch) (types.Selector, error) {
 	return types.Selector{ResId: id}, nil
 }
 
+// Kustomize builds a directory, and returns kustomize's panics as errors. It keeps an object's earlier names in a list
+// with commas, and panics if a name has one.
+func Kustomize(options *krusty.Options, files filesys.FileSystem, dir string) (built resmap.ResMap, err error) {
+	defer func() {
+		if reason := recover(); reason != nil {
+			err = fmt.Errorf("kustomize has failed, as it does on a comma in a kind, name or namespace: %v", reason)
+		}
+	}()
+	return krusty.MakeKustomizer(options).Run(files, dir)
+}
+
 func applyOne(object json.RawMessage, patch string) (json.RawMessage, error) {
 	if list, err := yaml.YAMLToJSON([]byte(patch)); err == nil && strings.HasPrefix(patch, "[") {
 		patch = string(list) // kustomize takes whatever begins with a bracket for JSON
@@ -137,7 +148,7 @@ func applyOne(object json.RawMessage, patch string) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(files, "/")
+	built, err := Kustomize(krusty.MakeDefaultOptions(), files, "/")
 	if err != nil {
 		return nil, err
 	}
