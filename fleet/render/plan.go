@@ -317,7 +317,7 @@ func (p Plan) headline() string {
 		fmt.Fprintf(&b, ", %d of them when they are back", p.Offline)
 	}
 	if p.SitesChanged > 0 {
-		fmt.Fprintf(&b, "; at most %s to fetch for a site, %s for all", size(p.BytesPerSite), size(p.BytesTotal))
+		fmt.Fprintf(&b, "; at most %s to fetch for a site, %s for all", prose.Bytes(p.BytesPerSite), prose.Bytes(p.BytesTotal))
 		b.WriteString(p.uncountedImages())
 	}
 	if p.Unplanned > 0 {
@@ -333,7 +333,7 @@ func (p Plan) headline() string {
 func (a AppPlan) cells() (sites, bytes, objects string) {
 	bytes, objects = "-", "-"
 	if a.Changed > 0 {
-		bytes = size(a.Bytes)
+		bytes = prose.Bytes(a.Bytes)
 		objects = fmt.Sprintf("+%d ~%d -%d", len(a.Added), len(a.Altered), len(a.removals(false)))
 	}
 	sites = fmt.Sprint(a.Sites)
@@ -350,16 +350,6 @@ func plural(n int, what string) string {
 		return "1 " + what
 	}
 	return fmt.Sprintf("%d %ss", n, what)
-}
-
-func size(n int64) string {
-	switch {
-	case n < 10_000:
-		return fmt.Sprintf("%d B", n)
-	case n < 10_000_000:
-		return fmt.Sprintf("%d KB", n/1000)
-	}
-	return fmt.Sprintf("%d MB", n/1_000_000)
 }
 
 // Index is the result as the state before the next one.

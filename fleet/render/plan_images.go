@@ -253,7 +253,7 @@ func writeImages(b *strings.Builder, images []ImagePlan) {
 	for _, image := range images[:min(len(images), maxListed)] {
 		fetched := "?"
 		if image.Bytes >= 0 {
-			fetched = size(image.Bytes)
+			fetched = prose.Bytes(image.Bytes)
 		}
 		name, _, _ := strings.Cut(image.Reference, "@")
 		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\n", repo.Printable(name), image.App, cmp.Or(image.Digest.Short(), "-"), fetched,

@@ -107,7 +107,7 @@ func TestPushPinsImages(t *testing.T) {
 	refused("till/pod.yaml:5", "/till:1: the hub has no such image", "try: push the image to the hub first")
 
 	first := w.pushImage("till:1", "till", imagetest.Noise(1, 300_000))
-	pinned := push("a note", map[string]string{"README": "1"}, "at most 30", "KB to fetch for a site", "/till:1 till "+short(first))
+	pinned := push("a note", map[string]string{"README": "1"}, "at most 29", "KiB to fetch for a site", "/till:1 till "+short(first))
 	if diff, _, _ := h.try("fleet", "diff", w.dir); strings.Contains(diff, "image:") {
 		t.Errorf("the digest shows as a difference:\n%s", diff)
 	}

@@ -110,17 +110,17 @@ func imagesTravel(t *testing.T, l *lab.Lab, h *hubProcess, siteName string) {
 		before, began := uplink.received(), time.Now()
 		plan := w.git("push", "hub", "main")
 		t.Log(plan)
-		megabytes := regexp.MustCompile(`at most (\d+) MB to fetch for a site`).FindStringSubmatch(plan)
-		if megabytes == nil {
+		mebibytes := regexp.MustCompile(`at most (\d+) MiB to fetch for a site`).FindStringSubmatch(plan)
+		if mebibytes == nil {
 			t.Fatal("the plan does not count the image")
 		}
-		planned, _ = strconv.Atoi(megabytes[1]) // digits
+		planned, _ = strconv.Atoi(mebibytes[1]) // digits
 		name = w.released(plan)
 		answers(site.Node(1), version)
 		awaitActive(h, name, 1)
 		crossed = uplink.received() - before
 		t.Logf("version %s: %d bytes over the uplink, answers after %s", version, crossed, time.Since(began).Round(time.Second))
-		return name, crossed, planned * 1e6
+		return name, crossed, planned<<20 - 1<<19 // the least that is rounded to this size
 	}
 
 	padding := imagetest.Noise(1, 30e6)

@@ -74,16 +74,16 @@ func TestPlanCountsOnlyNewLayers(t *testing.T) {
 	}
 	index("1", w.image(w.origin, "till", "x", "amd64", "base", "a"), w.image(w.origin, "till", "x", "arm64", "armbase", "b"))
 	w.app("till", "", "UPSTREAM/till:1")
-	contains(t, w.push(), "at most 801 KB to fetch for a site, 1303 KB for all")
+	contains(t, w.push(), "at most 783 KiB to fetch for a site, 1.2 MiB for all")
 
 	index("2", w.image(w.origin, "till", "x", "amd64", "base", "cc"), w.image(w.origin, "till", "x", "arm", "e"))
 	w.app("till", "", "UPSTREAM/till:2")
-	contains(t, w.push(), "at most 201 KB to fetch for a site", "is not built for linux/arm64, which 1 site (south) runs; it has amd64, arm")
+	contains(t, w.push(), "at most 197 KiB to fetch for a site", "is not built for linux/arm64, which 1 site (south) runs; it has amd64, arm")
 
 	w.image(w.hub, "pos", "1", "amd64", "base", "d")
 	w.app("pos", "targets: [{sites: '!none'}]", "hub.test/pos:1")
 	w.sites = w.sites[:1]
-	contains(t, w.push(), "at most 101 KB to fetch for a site")
+	contains(t, w.push(), "at most 99 KiB to fetch for a site")
 }
 
 func TestMovedTagWaitsForRepin(t *testing.T) {
@@ -96,7 +96,7 @@ func TestMovedTagWaitsForRepin(t *testing.T) {
 	contains(t, w.push(), "0 of 1 site get", "the tag has moved to "+second.Short()+": change repin")
 
 	w.write("till/app.yaml", "repin: 1")
-	contains(t, w.push(), "till changed", second.Short()+" 100 KB was "+first.Short())
+	contains(t, w.push(), "till changed", second.Short()+" 98 KiB was "+first.Short())
 	w.image(w.origin, "till", "1", "amd64", "c")
 	contains(t, w.push(), "0 of 1 site get")
 	contains(t, w.text("north", "till"), string(second))
