@@ -20,16 +20,22 @@ import (
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
+const certifiedScales = `apiVersion: v1
+kind: Service
+metadata: {name: scales, annotations: {atoll.dev/tls-secret: scales-tls}}
+spec: {clusterIP: None}
+`
+
 const (
-	fifthFixtures    = "../compat/testdata/" + releases.FifthCommit
+	fifthFixtures    = "../compat/testdata/" + string(releases.V05)
 	fifthHubOutputs  = fifthFixtures + "/hub-outputs.json"
 	fifthSiteOutputs = fifthFixtures + "/site-outputs.json"
 )
 
-// TestRecordFifthRelease keeps what the fifth release prints, and the formats that this release added.
+// TestRecordFifthRelease keeps the formats that the fifth release added.
 func TestRecordFifthRelease(t *testing.T) {
 	tier.Manual(t, "ATOLL_RECORD")
-	old := releases.FifthBinary(t)
+	old := releases.V05.Binary(t)
 	t.Run("rollouts", func(t *testing.T) {
 		h := loopbackHub(t, old)
 		h.hideHostName()
@@ -38,11 +44,6 @@ func TestRecordFifthRelease(t *testing.T) {
 		b.record(fifthFixtures + "/rollouts.tar.zst")
 	})
 	t.Run("shop", func(t *testing.T) { recordSearch(t, old, fifthFixtures+"/shop.tar.zst") })
-	t.Run("hub-outputs", func(t *testing.T) { fillHub(loopbackHub(t, old)).record(t, fifthHubOutputs, hubCommands) })
-	t.Run("site-outputs", func(t *testing.T) {
-		_, run := fillSite(t, old)
-		run.record(t, fifthSiteOutputs, siteCommands)
-	})
 }
 
 // recordSearch keeps the data of a shop with an intermediate CA and an edited site file. The shop has retried a bad

@@ -22,17 +22,51 @@ import (
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
-const secondFixtures = "../compat/testdata/" + releases.SecondCommit
+const secondFixtures = "../compat/testdata/" + string(releases.V02)
 
 // TestRecordImageStore keeps the backup of a hub of the second release. The shop's images are too large for a fixture.
 func TestRecordImageStore(t *testing.T) {
 	tier.Manual(t, "ATOLL_RECORD")
 	h := newHub(t, porttest.Reserve(t).String())
-	h.binary, h.listen = releases.SecondBinary(t), h.address
+	h.binary, h.listen = releases.V02.Binary(t), h.address
 	h.start()
 	w := newWorktree(h, "ann")
 	w.pushImage("shop/db:1", "db", []byte("the database's program"))
 	h.atoll("hub", "backup", "--data-dir", h.dir, "--to", secondFixtures+"/images.backup")
+}
+
+// TestRecordSecondRelease has the second release's binary write the formats that it added.
+func TestRecordSecondRelease(t *testing.T) {
+	tier.Manual(t, "ATOLL_RECORD")
+	options := shopOptions{binary: releases.V02.Binary(t), noChecks: true, plainDisks: true}
+	s := openShop(t, options)
+	s.openOffice(options)
+	s.backUpReceipts()
+	s.recordFixtures()
+}
+
+// TestRecordObjects keeps the whole datastore of a killed server of 0.6, with objects of more kinds than a shop needs.
+func TestRecordObjects(t *testing.T) {
+	tier.Manual(t, "ATOLL_RECORD")
+	options := shopOptions{binary: releases.V06.Binary(t), oneNode: true, plainDisks: true}
+	s := openShop(t, options)
+	s.openOffice(options)
+	n := s.nodes[0]
+	objects, err := os.ReadFile("testdata/objects.yaml")
+	noError(t, err)
+	applyOn(t, n, string(objects))
+	s.on(n, "backup", "now")
+	s.on(n, "kubectl", "create", "configmap", "last-write", "--from-literal", "text=acknowledged")
+	s.kill(n)
+	noError(t, n.PowerOn(t.Context()))
+	data, err := n.HostPath("/var/lib/atoll")
+	noError(t, err)
+	pack := exec.CommandContext(t.Context(), "tar", "c", "--sparse", "--owner=0", "--group=0", "--numeric-owner", "--sort=name",
+		"--exclude=*.tmp", "--exclude=reserve", "-I", "zstd -19 --long", "-f", "../compat/testdata/"+string(releases.V06)+"/datastore.tar.zst",
+		"-C", data, "server/db", "server/cred/encryption-config.json", "agent/etc/kubernetes.json")
+	if text, err := pack.CombinedOutput(); err != nil {
+		t.Errorf("pack the datastore: %v\n%s", err, text)
+	}
 }
 
 // recordFixtures keeps what the second release has stored at the hub and on one server, while a release waits.

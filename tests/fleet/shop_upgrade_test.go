@@ -1,9 +1,9 @@
 package fleet_test
 
 import (
+	"errors"
 	"fmt"
-	"os"
-	"strings"
+	"regexp"
 	"syscall"
 	"testing"
 	"time"
@@ -52,45 +52,77 @@ spec:
 
 const officeSettings = "  telemetry: {intervalSeconds: 10}\n  dns: {hosts: [{ip: 192.0.2.7, hostnames: [scales.shop.example]}]}\n"
 
-// The hub and then the shop upgrade from the second release, as docs/fleet/upgrade.md says, while the till sells.
-// Afterwards the shop burns down, and comes back from a backup that the second release took.
+// The hub and a selling shop of the release before this one upgrade as docs/fleet/upgrade.md says, and the shop goes
+// back. Afterwards it burns down, and comes back from a backup which that release took.
 func TestShopUpgrade(t *testing.T) {
-	tier.Soak(t, 10*time.Minute, tier.SecondRelease)
-	old := shopOptions{binary: releases.SecondBinary(t), noChecks: true, plainDisks: true}
-	s := openShop(t, old)
-	s.openOffice(old)
-	backupBegan := time.Now()
-	for _, text := range []string{"receipt-0001", "receipt-0002"} { // the second backup is incremental
-		s.inOffice("echo " + text + " >/data/" + text + " && sync -f /data")
-		s.on(s.nodes[0], "backup", "now")
-	}
-	backupEnded := time.Now().Add(time.Second) // backups are chosen by whole seconds
-	if os.Getenv("ATOLL_RECORD") != "" {
-		s.recordFixtures()
-	}
-	password, before := s.officePassword(), s.workloads()
-
+	tier.Soak(t, 12*time.Minute, tier.SixthRelease)
 	binaries := t.TempDir()
-	s.withoutRefusal("the upgrade of the hub", func() { s.upgradeHub(binaries) })
-	upgradeBegan := time.Now()
-	s.withOnlyLookupsFailing(func() { s.upgradeSite(binaries) })
-	s.restartInTurn() // the upgraded nodes fail no lookup
-	s.wantAllSales()
-	s.work.commit("Check a sale", map[string]string{"apps/settings/settings.yaml": s.settingsFile(shopOptions{}) + officeSettings})
-	s.release = s.work.push()
-	s.awaitVerdict(s.nodes[0], wire.CanTrade, "", "its trade check passes")
-	if after := s.workloads(); after != before {
-		t.Errorf("after the upgrade the shop has\n%s\nand before it had\n%s", after, before)
+	options := shopOptions{binary: releases.V06.Binary(t), plainDisks: true, hubFlags: []string{"--binaries=" + binaries}}
+	old, today := offeredBinary(t, options.binary), offeredBinary(t, binary(t))
+	if old.version == today.version {
+		t.Fatalf("the binary under test is %s itself: scripts/build", old.version)
 	}
+	old.putInto(t, binaries)
+	today.putInto(t, binaries)
+	s := openShop(t, options)
+	s.openOffice(options)
+	backupBegan := time.Now()
+	s.backUpReceipts()
+	backupEnded := time.Now().Add(time.Second) // backups are chosen by whole seconds
+	password, taints := s.officePassword(), s.watchTaints()
+
+	// Neither version may take a node that restarts, or that runs the other version, for a failed one.
+	undisturbed := func(step string, work func(step string)) {
+		t.Helper()
+		before := s.workloads()
+		work(step)
+		s.wantAllSales()
+		if after := s.workloads(); after != before {
+			t.Errorf("after %s the shop has\n%s\nand before it had\n%s", step, after, before)
+		}
+		for _, taint := range taints.take() {
+			t.Errorf("%s has tainted %s", step, taint)
+		}
+	}
+	changeTo := func(version offered) func(string) {
+		return func(step string) {
+			s.releaseVersion(step, version)
+			// The nodes may change their promises only once all of them have run one version for a while.
+			s.withoutRefusal("the time after "+step, func() { time.Sleep(90 * time.Second) })
+		}
+	}
+	undisturbed("the upgrade of the hub", func(step string) { s.withoutRefusal(step, s.upgradeHub) })
+	undisturbed("the upgrade of the shop", changeTo(today))
+	s.replaceTills() // the old version will have to manage pods that today's has started
+	undisturbed("the return", changeTo(old))
+	s.replaceTills()
+
+	// The watch must be able to fail, also after every API server has restarted twice.
+	s.on(s.nodes[0], "kubectl", "taint", "node", s.nodes[0].Hostname(), "watched=yes:PreferNoSchedule")
+	eventually(t, time.Minute, "the watch of the taints", func() error {
+		if len(taints.take()) == 0 {
+			return errors.New("a taint goes unnoticed")
+		}
+		return nil
+	})
 
 	s.restoreOnOneServer(backupEnded)
-	if lost := s.lostSales(); len(lost) == 0 || lost[0].began.After(upgradeBegan) {
-		t.Error("all sales until the upgrade are there, so the restore has not used the old backup")
+	if len(s.lostSales()) == 0 {
+		t.Error("all sales are there, so the restore has not used the old backup")
 	}
 	s.wantSalesUntil(backupBegan)
 	expectMatch(t, s.inOffice("cat /data/receipt-*"), "receipt-0001\nreceipt-0002")
 	if s.officePassword() != password {
 		t.Error("the office has another generated password after the restore")
+	}
+}
+
+// backUpReceipts makes two backups, of which the second is incremental.
+func (s *shop) backUpReceipts() {
+	s.t.Helper()
+	for _, text := range []string{"receipt-0001", "receipt-0002"} {
+		s.inOffice("echo " + text + " >/data/" + text + " && sync -f /data")
+		s.on(s.nodes[0], "backup", "now")
 	}
 }
 
@@ -130,59 +162,53 @@ func (s *shop) workloads() string {
 }
 
 // upgradeHub ends when the old site has taken a release from today's hub.
-func (s *shop) upgradeHub(binaries string) {
+func (s *shop) upgradeHub() {
 	s.t.Helper()
 	s.hub.stop(syscall.SIGTERM)
-	s.hub.binary, s.hub.flags = binary(s.t), []string{"--binaries", binaries}
+	s.hub.binary = binary(s.t)
 	s.hub.start()
 	s.work.commit("A notice for the old site", map[string]string{
 		"apps/notice/app.yaml": "namespace: default\n", "apps/notice/notice.yaml": configMap("notice", "upgrade tonight"),
 	})
 	s.release = s.work.push()
 	s.awaitTrading(shopName)
-	if verdict, err := s.hubVerdict(); err == nil && verdict.Current() {
-		s.t.Errorf("a site that gives no verdict has one at the hub: %s", verdict.Line(time.Now()))
-	}
 }
 
-// withOnlyLookupsFailing is withoutRefusal for work that stops nodes of the second release. That binary does not pass
-// its DNS queries on before it stops, and the till API looks up the database for every sale.
-func (s *shop) withOnlyLookupsFailing(work func()) {
+// releaseVersion moves the shop to another binary with a push, and allows no refused sale meanwhile.
+func (s *shop) releaseVersion(what string, version offered) {
 	s.t.Helper()
-	defer s.sales.patience.Store(s.sales.patience.Swap(int64(30 * time.Second)))
-	began := time.Now()
-	work()
-	s.awaitSelling()
-	refused := s.sales.refused(began)
-	s.logf("%d of %d sales refused in %s", len(refused), len(s.sales.since(began)), time.Since(began).Round(time.Second))
-	for _, sale := range refused {
-		if !strings.Contains(sale.err.Error(), "lookup db on") {
-			s.t.Errorf("sale %d was refused at %s: %v", sale.number, sale.ended.UTC().Format(time.TimeOnly), sale.err)
-		}
-	}
-}
-
-func (s *shop) upgradeSite(binaries string) {
-	s.t.Helper()
-	today := offeredBinary(s.t, binary(s.t))
-	today.putInto(s.t, binaries)
-	files := today.app()
-	files["atoll/app.yaml"] = "strategy: {progressDeadline: 20m}\n"
-	s.work.commit("Today's version", files)
-	s.release = s.work.push()
-	eventually(s.t, 10*time.Minute, "the upgraded site", func() error {
-		site, err := s.atHub()
-		if err == nil && (site.Status.Current != s.release || site.Status.Capability != wire.Capability) {
-			err = fmt.Errorf("the site runs %s at capability level %d: %s", site.Status.Current, site.Status.Capability, site.Status.Message)
-		}
-		return err
+	s.withoutRefusal(what, func() {
+		s.work.commit("atoll "+version.version, map[string]string{
+			"apps/atoll/app.yaml":             "strategy: {progressDeadline: 20m}\n",
+			"apps/atoll/cluster-version.yaml": version.annotated("1.37", "24h")["atoll/cluster-version.yaml"],
+		})
+		s.release = s.work.push()
+		s.awaitOutput(s.nodes, "atoll version", regexp.QuoteMeta(version.version))
+		s.hubSays("it runs "+s.release, "fleet", "why", shopName, "--app", "atoll")
+		s.awaitWhole()
+		s.awaitVerdict(s.nodes[0], wire.CanTrade, "", "its trade check passes")
 	})
-	for _, n := range s.nodes {
-		if version := s.on(n, "version"); !strings.Contains(version, today.version) {
-			s.t.Errorf("%s has %s, want %s", n.Hostname(), version, today.version)
-		}
+}
+
+func (s *shop) replaceTills() {
+	s.t.Helper()
+	s.inShopNamespace("delete", "pods", "--selector", "app=till", "--timeout", "2m")
+	s.inShopNamespace("rollout", "status", "deployment/till", "--timeout", "2m")
+	s.awaitSelling()
+}
+
+func (s *shop) awaitOutput(nodes []*lab.Node, script, pattern string) {
+	s.t.Helper()
+	for _, n := range nodes {
+		eventually(s.t, 8*time.Minute, fmt.Sprintf("`%s` on %s with %q", script, n.Name(), pattern), func() error {
+			out, err := n.Exec(s.t.Context(), "sh", "-c", script)
+			if err != nil || !regexp.MustCompile(pattern).MatchString(out) {
+				time.Sleep(time.Second) // each attempt starts a large binary
+				return errors.Join(err, errors.New(out))
+			}
+			return nil
+		})
 	}
-	s.awaitWhole()
 }
 
 // restoreOnOneServer loses all nodes, and restores the last backup before a time with the binary under test.

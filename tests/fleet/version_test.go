@@ -21,7 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/pkg/upgrade/frame"
-	firstrelease "github.com/atollhq/atoll/tests/compat/released"
+	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -100,6 +100,27 @@ spec: {version: %s, programs: {%s: {sha256: %x}}}
 	}
 }
 
+// annotated is app with the version's Kubernetes, and the time after which a site confirms it.
+func (o offered) annotated(kubernetes, confirmAfter string) map[string]string {
+	const file = "atoll/cluster-version.yaml"
+	app := o.app()
+	app[file] = strings.Replace(app[file], "name: atoll",
+		fmt.Sprintf("name: atoll, annotations: {atoll.dev/kubernetes: %q, atoll.dev/confirm-after: %s}", kubernetes, confirmAfter), 1)
+	return app
+}
+
+// awaitEmulation waits until the API server of each node behaves as a minor.
+func (s *releasedShop) awaitEmulation(minor string) {
+	s.t.Helper()
+	for _, n := range s.nodes {
+		s.await("Kubernetes 1."+minor+" on "+n.Name(), func() (string, error) {
+			time.Sleep(time.Second) // each attempt starts a large binary
+			// A server that is starting passes requests on to another, hence the status.
+			return onNode(s.t, n, "sh", "-c", "atoll status >/dev/null && atoll kubectl get --raw /version")
+		}, func(got string) bool { return strings.Contains(got, `"emulationMinor": "`+minor+`"`) })
+	}
+}
+
 // awaitVersion waits until the hub explains the site's app atoll with a text, and checks which binary the nodes have.
 func (s *releasedShop) awaitVersion(text string, want offered) {
 	s.t.Helper()
@@ -172,15 +193,17 @@ func (s *releasedShop) holdings() string {
 	}, "\n")
 }
 
-// A fleet on the first release is upgraded as docs/fleet/upgrade.md says: the hub, then a three-node site through a
-// ClusterVersion. Meanwhile a rollout waits after its canary, and a till on the LAN keeps selling.
+// A fleet on the first release is upgraded as docs/fleet/upgrade.md says: the hub, then a three-node site by way of 0.6,
+// and from Kubernetes 1.36 to the next minor. Meanwhile a rollout waits after its canary, and a till on the LAN keeps selling.
 func TestClusterVersion(t *testing.T) {
-	tier.Soak(t, 5*time.Minute, tier.FirstRelease)
-	old, today := offeredBinary(t, firstrelease.Binary(t)), offeredBinary(t, binary(t))
+	tier.Soak(t, 12*time.Minute, tier.FirstRelease, tier.SixthRelease)
+	first := releases.V01.Binary(t)
+	old, previous, today := offeredBinary(t, first), offeredBinary(t, releases.V06.Binary(t)), offeredBinary(t, binary(t))
 	today.file = download(t, today.file)
-	l := lab.New(t, lab.Options{Binary: firstrelease.Binary(t), Nodes: 3, Servers: 3, RestartAfter: time.Second})
+	l := lab.New(t, lab.Options{Binary: first, Nodes: 3, Servers: 3, RestartAfter: time.Second})
 	h, binaries := hubInLab(t, l), t.TempDir()
-	h.binary, h.flags = firstrelease.Binary(t), []string{"--binaries", binaries}
+	h.binary, h.flags = first, []string{"--binaries", binaries}
+	previous.putInto(t, binaries)
 	old.putInto(t, binaries)
 	s := openReleasedShop(t, h, l.Site(1).Nodes(), 3, old.app())
 	w := s.repo
@@ -207,23 +230,35 @@ func TestClusterVersion(t *testing.T) {
 		"notice/notice.yaml": configMap("notice", "two"), "web/app.yaml": "", "web/ingress.yaml": tillIngress("/read"),
 	})
 	w.push()
-	s.awaitText("notice", "two")
-	s.explains("web", "needs an upgrade")
-	s.wantPricesWaiting()
-	passed("the upgrade of the hub, and a release to the old site")
+	s.explains("notice", "older than 0.6")
+	if got, err := s.text("notice"); err != nil || got != "one" {
+		t.Errorf("the old site has the notice %q, %v", got, err)
+	}
+	passed("the upgrade of the hub, and a release that the old site does not get")
 
-	w.commit("today's version", today.app())
+	changeTo := func(version offered, confirmAfter string) {
+		t.Helper()
+		w.commit("atoll "+version.version, version.annotated("1.37", confirmAfter))
+		release := w.push()
+		s.awaitVersion("it runs "+release, version)
+		h.awaitRollout(release+"-atoll", api.RolloutDone)
+	}
+	changeTo(previous, "24h")
+	s.awaitEmulation("36")
+	s.awaitText("notice", "two") // the apps that were held back
+	s.awaitIngress(readReceipt, receipt)
+	passed("the upgrade to 0.6")
+
+	w.commit("a version that the hub lacks", today.app())
 	if out, err := w.try("push", "hub", "main"); err == nil || !strings.Contains(out, runtime.GOARCH) {
 		t.Errorf("a version that the hub does not have is taken: %v\n%s", err, out)
 	}
 	today.putInto(t, binaries)
-	release := w.push()
-	s.awaitVersion("it runs "+release, today)
-	h.awaitRollout(release+"-atoll", api.RolloutDone)
+	changeTo(today, "24h")
+	s.awaitEmulation("36")
 	s.awaitCapability(wire.Capability)
 	s.wantPricesWaiting()
-	s.awaitIngress(readReceipt, receipt) // the app that was held back
-	passed("the upgrade of three nodes")
+	passed("the upgrade to today's version")
 
 	h.atoll("fleet", "rollout", "promote", s.pricesRollout, "--reason", "the canary sells")
 	s.awaitText("prices", "two")
@@ -242,19 +277,22 @@ func TestClusterVersion(t *testing.T) {
 	broken := offered{version: "v99.0.0", file: built(t, "../site/badversion"), runs: [32]byte{99}}
 	broken.putInto(t, binaries)
 	w.commit("a version that does not work", broken.app())
-	release = w.push()
+	release := w.push()
 	s.awaitVersion("and the node is back on the one before: it ended 3 times before it was healthy", today)
 	h.awaitRollout(release+"-atoll", api.RolloutHalted)
 	passed("a broken version")
 
-	w.commit("back to the first release", old.app())
-	release = w.push()
-	s.awaitVersion("it runs "+release, old)
-	s.awaitCapability(0)
-	s.explains("web", "needs an upgrade")
-	w.commit("for a site that went back", map[string]string{"notice/notice.yaml": configMap("notice", "three")})
-	w.push()
-	s.awaitText("notice", "three")
+	changeTo(previous, "24h")
+	s.awaitEmulation("36")
+	passed("the return to 0.6")
+
+	changeTo(today, "1m")
+	s.awaitEmulation("37")
 	s.repairsSecret()
-	passed("the downgrade of three nodes")
+	passed("the second upgrade, and the confirmation of Kubernetes")
+
+	w.commit("back to the first release", old.annotated("1.36", "24h"))
+	w.push()
+	s.awaitVersion("has confirmed 1.37", today)
+	passed("a return after the confirmation, which is refused")
 }

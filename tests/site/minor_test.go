@@ -6,19 +6,17 @@ import (
 	"errors"
 	"os"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
-// A server and an agent of the third release cross a Kubernetes minor with `atoll upgrade`.
+// A server and an agent of the first release cross a Kubernetes minor with `atoll upgrade`, by way of 0.6.
 func TestKubernetesMinor(t *testing.T) {
-	tier.Soak(t, 8*time.Minute, tier.ThirdRelease)
+	tier.Soak(t, 8*time.Minute, tier.FirstRelease, tier.SixthRelease)
 	l := lab.New(t, lab.Options{Nodes: 2, Servers: 1, Images: archives(t), RestartAfter: time.Second, Binary: os.Getenv(envBinary)})
 	both := l.Site(1).Nodes()
 	server, agent := both[0], both[1]
@@ -26,12 +24,15 @@ func TestKubernetesMinor(t *testing.T) {
 	must(t, err)
 	today, err := os.ReadFile(config.Binary)
 	must(t, err)
+	previous, err := os.ReadFile(released.V06.Binary(t))
+	must(t, err)
 	for _, n := range both {
-		must(t, n.SetBinary(released.ThirdBinary(t)))
+		must(t, n.SetBinary(released.V01.Binary(t)))
 	}
 	must(t, l.Up(within(t, 3*time.Minute, "the site coming up")))
 	must(t, agent.WriteFile("/etc/atoll/config.yaml.d/files.yaml", []byte("kubelet-arg+: [maximum-dead-containers=50]\n"), 0o600))
 	on(t, server, "sh", "-c", "cp $(command -v atoll) /etc/old")
+	must(t, server.WriteFile("/etc/previous", previous, 0o755))
 	must(t, server.WriteFile("/etc/new", today, 0o755))
 	must(t, server.WriteFile("/etc/far", bytes.ReplaceAll(today, []byte("v1.37."), []byte("v1.39.")), 0o755))
 	must(t, server.WriteFile("/etc/flagless", bytes.ReplaceAll(today, []byte("maximum-dead-"), []byte("maximum-gone-")), 0o755))
@@ -66,7 +67,8 @@ func TestKubernetesMinor(t *testing.T) {
 			atoll kubectl create --dry-run=server -f - -o 'jsonpath=max={..maxUnavailable};'`
 	)
 
-	want(upgrade+"/etc/far", skipped+".*exit 1")
+	want("atoll kubectl create secret generic early --from-literal pin=4711 && atoll snapshot save --name first", "exit 0")
+	want(upgrade+"/etc/previous", "all 2 boxes run the new version")
 	want(upgrade+"/etc/new", upgraded)
 	await("atoll status", `1\.37 emulates 1\.36.*exit 0`, both...)
 	want(newAPI, "NotFound")
@@ -76,7 +78,7 @@ func TestKubernetesMinor(t *testing.T) {
 	apply(t, server, deployment("web", 4))
 	awaitPods(t, 2*time.Minute, server, "web", 4, both...)
 	before := started(t, server)
-	want(upgrade+"/etc/old", upgraded)
+	want(upgrade+"/etc/previous", upgraded)
 	wantSamePods(t, server, before)
 	want("atoll kubectl delete pods -l app=web", "exit 0")
 	awaitPods(t, 2*time.Minute, server, "web", 4, both...)
@@ -104,39 +106,10 @@ func TestKubernetesMinor(t *testing.T) {
 	want(install+"/etc/new sh /install.sh server", "exit 0")
 	wantSamePods(t, server, before)
 
-	// After the confirmation, the snapshot is the way back.
+	// A snapshot of the first release takes the site back to its minor.
 	must(t, server.Stop(within(t, time.Minute, "the stop")))
-	want("rm -r /run/systemd; mv /etc/old $(command -v atoll) && atoll snapshot restore --replace "+
-		"$(find /var/lib/atoll -name 'before-upgrade-*.atollsnap' | sort | tail -n 1)", "exit 0")
+	want("rm -r /run/systemd; atoll snapshot restore --replace $(find /var/lib/atoll -name 'first-*.atollsnap')", "exit 0")
 	must(t, server.Start(within(t, time.Minute, "the start")))
-	await("atoll status && atoll kubectl get --raw /version && atoll kubectl get deployment web", `"minor": "36".*exit 0`, server)
-}
-
-// A blank server with the next minor joins a site of the third release, and does not take the site with it.
-func TestServerJoinsAnOlderMinor(t *testing.T) {
-	tier.Soak(t, 3*time.Minute, tier.ThirdRelease)
-	s := newShop(t, 2, lab.Options{Images: []string{}})
-	token, err := sitetoken.Generate("shop", 1, time.Time{})
-	must(t, err)
-	for _, n := range s.site.Nodes() {
-		must(t, n.Configure(func(c *lab.Config) { c.Args = []string{"--token", token.Full()} }))
-	}
-	old, joiner := s.site.Node(1), s.site.Node(2)
-	must(t, old.SetBinary(released.ThirdBinary(t)))
-	s.start(t, old)
-	s.awaitReady(t, 3*time.Minute, old)
-	s.start(t, joiner)
-	s.awaitReady(t, 3*time.Minute, joiner)
-	for command, want := range map[string]string{
-		"atoll status":                     "1.37 emulates 1.36",
-		"atoll kubectl get --raw /version": `"emulationMinor": "36"`,
-		"atoll upgrade --confirm --yes":    "runs an older Kubernetes than 1.37",
-	} {
-		eventually(t, 2*time.Minute, command, func(context.Context) error {
-			if out := try(t, joiner, strings.Fields(command)...); !strings.Contains(out, want) {
-				return errors.New(out)
-			}
-			return nil
-		})
-	}
+	await("atoll status && atoll kubectl get secret early -o 'go-template={{base64decode .data.pin}}'",
+		`1\.37 emulates 1\.36.*4711exit 0`, server)
 }

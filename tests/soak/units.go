@@ -35,7 +35,6 @@ type slice struct {
 // longForms has the tests whose long form takes much longer than they declare, or more than one unit may take.
 var longForms = map[string][]slice{
 	"e2e/TestLifecycle":              {{minutes: 15, seeds: 5}},
-	"fleet/TestClusterVersion":       {{minutes: 8}},
 	"fleet/TestReach":                {{minutes: 6}},
 	"fleet/TestRealSite":             {{minutes: 4, env: "ATOLL_FLEET_NODES=3"}},
 	"fleet/TestShopCampaign":         {{minutes: 20, seeds: 20, env: "ATOLL_CAMPAIGN_FOR=11m"}}, // a step can take nine
@@ -90,6 +89,7 @@ func steps() []unit {
 	units := []unit{
 		step("build/lint", 20, "run make lint"),
 		step("build/arm64", 20, "run make dist GOARCH=arm64"),
+		step("build/download", 6, "download"),
 		step("ingress/peers", 2, "long ./pkg/ingress/controller -run InTraefik|OAuth2Proxy", "Ingresses"),
 		step("telemetry/prometheus", 5, "long ./internal/contract/telemetry ./fleet/agent/metrics", "Prometheus"),
 		step("telemetry/relay", 4, "long ./fleet/hub/telemetry/relay", "Prometheus", "Mosquitto"),

@@ -37,17 +37,18 @@ const (
 	SSHD
 	TPM
 	VM
-	// FirstRelease to FourthRelease, and FifthRelease, are binaries built from the Git history.
+	OpenAPI
+	Firewalls
+	Gitea
+	Renovate
+	// FirstRelease to SixthRelease are binaries built from the Git history.
 	FirstRelease
 	SecondRelease
 	ThirdRelease
 	FourthRelease
 
-	OpenAPI // new needs go last, so that released values stay the same
-	Firewalls
-	Gitea
-	Renovate
 	FifthRelease
+	SixthRelease
 )
 
 // Smoke declares a test of `make test`.
