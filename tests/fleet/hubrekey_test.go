@@ -18,10 +18,10 @@ import (
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
-// The hub replaces its keys under three real sites: one of today, one of release 0.3, and one that is offline through
+// The hub replaces its keys under three real sites: one of today, one of release 0.6, and one that is offline through
 // start and switch. The hub is killed after each step, and again while it starts.
 func TestHubRekey(t *testing.T) {
-	tier.Soak(t, 10*time.Minute, tier.ThirdRelease)
+	tier.Soak(t, 10*time.Minute, tier.SixthRelease)
 	l := lab.New(t, lab.Options{Binary: binary(t), Sites: 3, RestartAfter: time.Second})
 	h := hubInLab(t, l)
 	h.start()
@@ -35,7 +35,7 @@ func TestHubRekey(t *testing.T) {
 	oldSecret := commitPIN(w, "till", "1111")
 	release := pushNotice(w, "before")
 
-	names, thirdRelease := []string{"today", "released", "offline"}, releases.ThirdBinary(t)
+	names, previous := []string{"today", "released", "offline"}, releases.V06.Binary(t)
 	var nodes []*lab.Node
 	for i, name := range names {
 		n, token := l.Site(i+1).Node(1), h.atoll("fleet", "token", "create", "--site", name, "--servers", "0")
@@ -45,7 +45,7 @@ func TestHubRekey(t *testing.T) {
 			args = append(args, "--hub-ca-file", "/etc/atoll/hub-ca.crt")
 		}
 		if name == "released" {
-			noError(t, n.SetBinary(thirdRelease))
+			noError(t, n.SetBinary(previous))
 		}
 		noError(t, n.Configure(func(c *lab.Config) { c.Args = append(c.Args, args...) }))
 		nodes = append(nodes, n)
@@ -131,7 +131,7 @@ func TestHubRekey(t *testing.T) {
 	noError(t, os.RemoveAll(h.dir))
 	h.atoll("hub", "restore", "--from", backup, "--data-dir", h.dir)
 	h.start()
-	for _, n := range []*lab.Node{nodes[0], nodes[2]} { // release 0.3 goes on trusting its hub-ca-file
+	for _, n := range nodes {
 		eventually(t, 5*time.Minute, n.Name()+" refusing the old CA", func() error {
 			log, err := n.Logs()
 			if err == nil && !strings.Contains(log, "which this machine does not know") {

@@ -19,12 +19,12 @@ import (
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
-const fourthFixtures = "../compat/testdata/" + releases.FourthCommit
+const fourthFixtures = "../compat/testdata/" + string(releases.V04)
 
 // TestRecordRollouts keeps the data of a hub of the fourth release, with the identities of its simulated sites.
 func TestRecordRollouts(t *testing.T) {
 	tier.Manual(t, "ATOLL_RECORD")
-	h := loopbackHub(t, releases.FourthBinary(t))
+	h := loopbackHub(t, releases.V04.Binary(t))
 	h.hideHostName()
 	b := openBusyHub(h)
 	b.awaitCarried(b.startRollouts())
@@ -112,10 +112,10 @@ func (b *busyHub) pushUnrelated(version string, assigned assignments) {
 	b.awaitProgress("the rollouts after an unrelated push", before)
 }
 
-// A running hub of 0.4 with a rollout in every state is upgraded, and the client of 0.4 goes on steering.
+// A running hub of 0.4 with a rollout in every state is upgraded, and users go on steering.
 func TestHubUpgradeKeepsRollouts(t *testing.T) {
 	tier.Soak(t, 6*time.Minute, tier.FourthRelease)
-	old := releases.FourthBinary(t)
+	old := releases.V04.Binary(t)
 	b := openBusyHub(loopbackHub(t, old))
 	b.connect("away", 1, nil)
 	b.awaitOutput(`away-00000 +healthy`, "fleet", "app", "show", "waiting")
@@ -127,7 +127,7 @@ func TestHubUpgradeKeepsRollouts(t *testing.T) {
 	rollouts, assigned := b.rollouts(), b.assignments()
 
 	b.stop(syscall.SIGTERM)
-	b.as = []string{binary(t), "hub", "--data-dir", b.dir} // all other commands stay those of 0.4
+	b.binary = binary(t)
 	b.start()
 	b.wantUnchangedByUpgrade(rollouts, assigned)
 

@@ -19,14 +19,14 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/link/enrol"
 	"github.com/atollhq/atoll/pkg/network/porttest"
-	firstrelease "github.com/atollhq/atoll/tests/compat/released"
+	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
-// A hub of the first release is replaced with today's in the middle of a rollout. Scripts, browsers and the old client
+// A hub of 0.6 is replaced with today's in the middle of a rollout. Scripts, browsers and the old client
 // must get the answers that they got before.
 func TestHubUpgrade(t *testing.T) {
-	tier.Soak(t, 3*time.Minute, tier.FirstRelease)
+	tier.Soak(t, 3*time.Minute, tier.SixthRelease)
 	t.Run("SQLite", func(t *testing.T) { upgradeHub(t) })
 	t.Run("PostgreSQL", func(t *testing.T) {
 		upgradeHub(t, "--datastore", fleetDatabase(t), "--secret-file", write(t, "a secret that all replicas share"))
@@ -36,7 +36,7 @@ func TestHubUpgrade(t *testing.T) {
 func upgradeHub(t *testing.T, flags ...string) {
 	const sites = 4
 	h := newHub(t, porttest.Reserve(t).String(), flags...)
-	h.binary = firstrelease.Binary(t)
+	h.binary = releases.V06.Binary(t)
 	h.start()
 	w := newWorktree(h, "ann")
 	simulate(h, "canary", 1, "ring=canary")
@@ -58,7 +58,7 @@ func upgradeHub(t *testing.T, flags ...string) {
 		eventually(t, 2*time.Minute, what, func() error { return before.keptIn(get()) }) // sites take a while to reconnect
 	}
 	compare("today's client and hub", func() answers { return answersOf(h, browser, commands, routes) })
-	h.binary = firstrelease.Binary(t)
+	h.binary = releases.V06.Binary(t)
 	compare("the old client and today's hub", func() answers { return answersOf(h, browser, commands, nil) })
 	h.binary = binary(t)
 

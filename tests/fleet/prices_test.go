@@ -22,7 +22,6 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/loop"
-	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/images"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
@@ -56,25 +55,22 @@ func (s pricedShop) get(url string) (string, error) {
 
 // pricedChain has a current shop and one of 0.4.
 type pricedChain struct {
-	t              *testing.T
-	hub            *hubProcess
-	platform       *worktree
-	current, older pricedShop
+	t        *testing.T
+	hub      *hubProcess
+	platform *worktree
+	current  pricedShop
 }
 
 func openPricedChain(t *testing.T) pricedChain {
-	l := lab.New(t, lab.Options{Binary: binary(t), Sites: 2, Nodes: 2})
+	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 2})
 	c := pricedChain{t: t, hub: hubInLab(t, l)}
 	c.hub.start()
 	c.platform = newWorktree(c.hub, "ann")
 	c.current = pricedShop{"current", l.Site(1).Node(1), l.Site(1).Node(2)}
-	c.older = pricedShop{"older", l.Site(2).Node(1), l.Site(2).Node(2)}
-	noError(t, c.older.server.SetBinary(releases.FourthBinary(t)))
-	for _, s := range []pricedShop{c.current, c.older} {
-		token := c.hub.atoll("fleet", "site", "add", s.name, "--servers", "0", "--timezone", "Europe/Berlin")
-		noError(t, s.server.Configure(func(n *lab.Config) { n.Args = []string{"--hub", c.hub.url(), "--hub-token", token} }))
-		noError(t, s.till.PowerOn(t.Context()))
-	}
+	s := c.current
+	token := c.hub.atoll("fleet", "site", "add", s.name, "--servers", "0", "--timezone", "Europe/Berlin")
+	noError(t, s.server.Configure(func(n *lab.Config) { n.Args = []string{"--hub", c.hub.url(), "--hub-token", token} }))
+	noError(t, s.till.PowerOn(t.Context()))
 	c.platform.pushArchive("nginx:1.28-alpine", nginxImage(t))
 	return c
 }
@@ -181,35 +177,31 @@ func (c pricedChain) watch(s pricedShop, url string) (check func(want ...string)
 }
 
 func TestPricesChangeDuringAFreeze(t *testing.T) {
-	tier.Soak(t, 7*time.Minute, tier.FourthRelease, tier.Balancers)
+	tier.Soak(t, 7*time.Minute, tier.Balancers)
 	if os.Getenv("ATOLL_NGINX") == "" {
 		t.Skip("needs ATOLL_NGINX, a directory with Debian's package unpacked; `scripts/soak balancer` makes one")
 	}
 	c := openPricedChain(t)
-	powerOn(t.Context(), t, c.current.server, c.older.server)
+	powerOn(t.Context(), t, c.current.server)
 	c.commitTill("1", pricesFleet)
 	first := c.pushPrices("1", "milk,1")
 	c.packsAndRefuses()
 	c.reaches(first, api.RolloutDone)
-	for _, s := range []pricedShop{c.current, c.older} {
-		c.sees(s, priceListURL, "milk,1")
-		c.sees(s, tillVersionURL, "1")
-	}
+	c.sees(c.current, priceListURL, "milk,1")
+	c.sees(c.current, tillVersionURL, "1")
 	const tillPods = "atoll kubectl get pods -l app=till -o jsonpath={..metadata.uid}/{..restartCount}"
 	podBefore := c.onServer(tillPods)
 	prices, till := c.watch(c.current, priceListURL), c.watch(c.current, tillVersionURL)
-	olderPrices, olderTill := c.watch(c.older, priceListURL), c.watch(c.older, tillVersionURL)
 
 	t.Log("One push brings the freeze, a till and prices.")
 	c.commitTill("2", pricesFleet+fmt.Sprintf(pricesFreeze, "offers"))
 	second := c.pushPrices("2", "milk,2", "1 site can activate prices now", "0 sites can activate till now",
-		"binds all apps at 1 site before version 0.5 (older)", "so all apps wait; upgrade atoll at older", "names offers, and there is no such app")
+		"names offers, and there is no such app")
 	c.teamStaysFrozen()
 	c.sees(c.current, priceListURL, "milk,2")
 	c.reaches(second, api.RolloutDone)
 	c.says("fleet site show current", `prices +healthy.*till +pending.*freeze christmas`)
-	c.says("fleet why older --app prices", "freeze christmas.*too old for apps and exceptApps")
-	c.says("fleet window list", "christmas applies to all apps except prices, offers")
+	c.says("fleet window list", "christmas .*all apps except prices, offers")
 	wantText(t, c.onServer("atoll status"), "app till has a change that is not active yet: staged; freeze christmas")
 
 	t.Log("The site rolls back an empty list once, although the list before is still a suspect.")
@@ -242,21 +234,14 @@ func TestPricesChangeDuringAFreeze(t *testing.T) {
 	c.says("fleet site show current", `offers +healthy.*prices +healthy.*till +pending`)
 	prices("milk,1", "milk,2", "milk,3")
 	till("1")
-	olderPrices("milk,1")
-	olderTill("1")
 	if pod := c.onServer(tillPods); pod != podBefore {
 		t.Errorf("the till's pod and restarts were %s, and are %s", podBefore, pod)
 	}
 
-	t.Log("The upgraded shop gets the prices, and both get the till when the freeze ends.")
-	noError(t, c.older.server.SetBinary(binary(t)))
-	noError(t, c.older.server.Restart(t.Context()))
-	c.sees(c.older, priceListURL, "milk,2")
-	c.says("fleet why older --app till", "freeze christmas")
+	t.Log("The shop gets the till when the freeze ends.")
 	c.commitTill("3", pricesFleet)
 	c.platform.push()
 	c.sees(c.current, tillVersionURL, "3")
-	c.sees(c.older, tillVersionURL, "3")
 }
 
 // teamStaysFrozen releases a team's app under a name that the freeze exempts for the platform.

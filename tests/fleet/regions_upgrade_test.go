@@ -35,46 +35,22 @@ func (c *regionalChain) holdAtTheGate() (rollout string) {
 	return rollout
 }
 
-// The regions of a 0.4 parent are upgraded, and then the parent, while one rollout is held and one is undone.
-func TestRegionsUpgradeFirst(t *testing.T) {
-	tier.Soak(t, 4*time.Minute, tier.FourthRelease)
-	c := openRegions(t, releases.FourthBinary(t), 1, "till", "signs", "menu")
-	c.holdAtTheGate()
-	menu := c.release("menu", "v2")
-	c.steer("undo", menu)
+// The regions of a 0.6 parent are upgraded, and then the parent, while one rollout is held and one is undone.
+func TestRegionsUpgrade(t *testing.T) {
+	tier.Soak(t, 4*time.Minute, tier.SixthRelease)
+	c := openRegions(t, releases.V06.Binary(t), 1, "till", "signs", "menu")
+	till := c.holdAtTheGate()
+	c.steer("undo", c.release("menu", "v2"))
 	c.expect("menu", allAt("v1"))
 
 	c.upgrade(c.east.hubProcess, c.west.hubProcess)
-	last := c.release("signs", "v2")
+	c.release("signs", "v2")
 
-	t.Log("The parent adopts its newest copies, which have later names than the regions' rollouts.")
 	c.upgrade(c.parent)
 	signs := c.release("signs", "v3")
-	c.awaitAt(c.east.hubProcess, menu+"-till", api.RolloutHeld, "")
-	c.steer("resume", last+"-till")
-	c.approve(last+"-till", "east") // a copy of 0.4 has lost its approvals
-	c.expect("till", "v2 v2 | v1 v2")
-	c.steer("undo", last+"-till")
+	c.awaitAt(c.east.hubProcess, till, api.RolloutHeld, "")
+	c.steer("undo", till)
 	c.expect("till", allAt("v1"))
 	c.steer("undo", signs)
 	c.expect("signs", allAt("v2"))
-}
-
-// A parent that is upgraded before its regions keeps held content back, and refuses an undo that would take more.
-func TestRegionsUpgradeLast(t *testing.T) {
-	tier.Soak(t, 3*time.Minute, tier.FourthRelease)
-	c := openRegions(t, releases.FourthBinary(t), 1, "till", "signs", "menu")
-	c.upgrade(c.parent)
-	c.holdAtTheGate()
-	menu := c.release("menu", "v2")
-	signs := c.release("signs", "v2")
-	const refusal = "region east cannot undo these apps apart from others"
-	c.parent.expectOutput(true, refusal, "fleet", "rollout", "undo", menu, "--reason", "a test")
-	c.parent.expectOutput(true, refusal, "fleet", "rollout", "undo", signs, "--to", "r-000001", "--reason", "a test")
-	c.steer("undo", signs)
-	c.expect("signs", allAt("v1"))
-	c.release("menu", "v3")
-
-	c.upgrade(c.east.hubProcess, c.west.hubProcess)
-	c.release("menu", "v4")
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	earlier "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
 
@@ -169,22 +168,4 @@ func TestShopGoodPushes(t *testing.T) {
 		}
 	}
 	s.wantAllSales()
-}
-
-// A site that cannot roll back by its verdict still halts the rollout, and takes the undo.
-func TestOlderCanaryHaltsTheRollout(t *testing.T) {
-	tier.Soak(t, 4*time.Minute, tier.ThirdRelease)
-	s := openWavedShops(t, shopOptions{
-		oneNode: true, binary: earlier.ThirdBinary(t), beforeHub: func(h *hubProcess) { h.binary = "" },
-	})
-	s.work.commit("Deny by default", badPushes()[0].edit(s.shop))
-	pushed, release := time.Now(), s.work.push()
-	s.wantHalt(release)
-	s.wantRefusals()
-	s.hubSays(release+` +Halted .*1 site stopped trading`, "fleet", "rollout", "list")
-	s.hub.atoll("fleet", "rollout", "undo", "--reason", "sales fail", release)
-	s.awaitSelling()
-	if outages := s.follower.outages(pushed); len(outages) > 0 {
-		t.Errorf("the second shop had no sales for %v", outages)
-	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -35,10 +34,10 @@ const awayFromDatabase = `      affinity:
             - {weight: 100, podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: db}}}}
 `
 
-// Two servers hold two pods each, and the third is tainted. All pods were started by 0.4.
+// Two servers hold two pods each, and the third is tainted.
 func TestShopTillGetsTheRoom(t *testing.T) {
-	tier.Soak(t, 7*time.Minute, tier.FourthRelease)
-	s := openShop(t, shopOptions{binary: releases.FourthBinary(t), plainDisks: true, beforeHub: func(h *hubProcess) { h.binary = binary(t) }})
+	tier.Soak(t, 7*time.Minute)
+	s := openShop(t, shopOptions{plainDisks: true})
 	tainted := s.others(s.databaseNode(s.nodes[0]))[0]
 	s.on(tainted, "kubectl", "taint", "node", tainted.Hostname(), "small=yes:NoSchedule")
 	site, err := s.atHub()
@@ -61,12 +60,7 @@ func TestShopTillGetsTheRoom(t *testing.T) {
 	const allRunning = `^db Running.*\n(signage Running.*\n){2}till Running.*$`
 	before := s.awaitPodList(tainted, allRunning)
 
-	s.logf("an upgrade and a release that is too large leave the pods alone")
-	for _, n := range s.nodes {
-		noError(t, n.SetBinary(binary(t)))
-		noError(t, n.Restart(t.Context()))
-		noError(t, n.WaitReady(t.Context()))
-	}
+	s.logf("a release that is too large leaves the pods alone")
 	onlyOwnTaint := func(n api.SiteNode) bool { return (n.Taints != "") == (n.Name == tainted.Hostname()) }
 	s.awaitNodesAtHub("the taint", onlyOwnTaint)
 	s.work.commit("A till that fits only in place of signage", map[string]string{"apps/till/till.yaml": sized(till, 50)})

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/checktest"
-	releases "github.com/atollhq/atoll/tests/compat/released"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -127,7 +126,7 @@ func (s sharedSite) answers(t *testing.T, port int, app string) {
 }
 
 func openSharedSite(t *testing.T) sharedSite {
-	l := lab.New(t, lab.Options{Binary: releases.FourthBinary(t), Nodes: 2})
+	l := lab.New(t, lab.Options{Binary: binary(t), Nodes: 2})
 	s := sharedSite{hub: hubInLab(t, l), server: l.Site(1).Node(1), till: l.Site(1).Node(2)}
 	s.hub.start()
 	token := s.hub.atoll("fleet", "token", "create", "--site", reconciledName, "--servers", "0")
@@ -142,27 +141,21 @@ func openSharedSite(t *testing.T) sharedSite {
 	return s
 }
 
-// A team arrives first at a site of 0.4. The site is upgraded, and the platform then wants what the team has.
+// A team arrives first at a site, and the platform then wants what the team has.
 func TestOwnersShareASite(t *testing.T) {
-	tier.Soak(t, 10*time.Minute, tier.FourthRelease)
+	tier.Soak(t, 10*time.Minute)
 	s := openSharedSite(t)
 	points := func(strategy, memory string) string {
 		return fmt.Sprintf(ownersWorkload, "points", strategy, shunsTheTill, memory) + fmt.Sprintf(ownersClaim, "data")
 	}
 	const pods = "get pods -o custom-columns=UID:.metadata.uid,RESTARTS:.status.containerStatuses[0].restartCount,PHASE:.status.phase"
-	s.push(t, s.loyalty, "points", points("", "1200Mi"), `cannot finish.*maxSurge: 0.*off a node at 1 site of version 0.4`)
+	s.push(t, s.loyalty, "points", points("", "1200Mi"), `cannot finish.*maxSurge: 0`)
 	s.push(t, s.loyalty, "doors", balancerOf("points", 8101, "")+balancerOf("points", 8102, "nodePort: 30080")+
 		fmt.Sprintf(ownersIngress, "points")+fmt.Sprintf(ownersCustom, "old"), "another owner may take it")
 	before := s.kubectl(t, pods, "Running")
-	s.push(t, s.loyalty, "saved", fmt.Sprintf(ownersSnapshot+ownersSnapshot, "a", "b"), `need 384Mi.*do not count at 1 site of version 0.4`)
-	s.shows(t, `(?s)doors +healthy.*points +healthy.*saved +healthy`)
-	s.push(t, s.platform, "till", fmt.Sprintf(ownersWorkload, "till", "", "", "64Mi"), `off a node at 1 site of version 0.4`)
-	s.kubectl(t, "-n default get events", "anti-affinity")
-
-	noError(t, s.server.SetBinary(binary(t)))
-	noError(t, s.server.Restart(t.Context()))
-	noError(t, s.server.WaitReady(t.Context()))
-	t.Run("the upgrade lets the till in, and stops nothing", func(t *testing.T) {
+	s.push(t, s.loyalty, "saved", fmt.Sprintf(ownersSnapshot, "a"), "Release")
+	s.push(t, s.platform, "till", fmt.Sprintf(ownersWorkload, "till", "", "", "64Mi"), "Release")
+	t.Run("the team's anti-affinity lets the till in", func(t *testing.T) {
 		s.shows(t, `(?s)doors +healthy.*points +healthy.*saved +healthy.*till +healthy`)
 		s.kubectl(t, pods, regexp.QuoteMeta(before))
 		for _, port := range []int{80, 8101, 30080} {
@@ -183,10 +176,10 @@ func TestOwnersShareASite(t *testing.T) {
 }
 
 func (s sharedSite) snapshotsCount(t *testing.T) {
-	s.push(t, s.loyalty, "again", fmt.Sprintf(ownersSnapshot, "c"), "need 512Mi")
-	s.shows(t, `again .*claims and snapshots would need 512Mi`)
+	s.push(t, s.loyalty, "again", fmt.Sprintf(ownersSnapshot, "c"), "need 384Mi")
+	s.shows(t, `again .*claims and snapshots would need 384Mi`)
 	s.loyalty.commit("The remedy", map[string]string{
-		"saved/app.yaml": "namespace: loyalty\nguards: {allowDelete: [VolumeSnapshot/a, VolumeSnapshot/b], maxDeletePercent: 100}",
+		"saved/app.yaml": "namespace: loyalty\nguards: {allowDelete: [VolumeSnapshot/a], maxDeletePercent: 100}",
 		"saved/all.yaml": "{apiVersion: v1, kind: ConfigMap, metadata: {name: saved}}",
 	})
 	s.loyalty.push()
