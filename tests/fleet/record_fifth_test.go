@@ -26,11 +26,7 @@ metadata: {name: scales, annotations: {atoll.dev/tls-secret: scales-tls}}
 spec: {clusterIP: None}
 `
 
-const (
-	fifthFixtures    = "../compat/testdata/" + string(releases.V05)
-	fifthHubOutputs  = fifthFixtures + "/hub-outputs.json"
-	fifthSiteOutputs = fifthFixtures + "/site-outputs.json"
-)
+const fifthFixtures = "../compat/testdata/" + string(releases.V05)
 
 // TestRecordFifthRelease keeps the formats that the fifth release added.
 func TestRecordFifthRelease(t *testing.T) {

@@ -1,7 +1,9 @@
 package fleet_test
 
 import (
+	"errors"
 	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -121,4 +123,14 @@ func TestRenamedWorkloads(t *testing.T) {
 	s.repo.git("rm", "-rq", "apps/books")
 	s.push("no books", map[string]string{})
 	has("jobs", "drop", "migrate")
+}
+
+func (h *hubProcess) exitOf(args ...string) (string, int) {
+	h.t.Helper()
+	out, _, err := h.try(args...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return out, exit.ExitCode()
+	}
+	noError(h.t, err)
+	return out, 0
 }
