@@ -16,7 +16,7 @@ func TestStoredStagedKeys(t *testing.T) {
 	staged, err := d.read(stagedFile)
 	f.Must(err)
 	releasedtest.Whole(t, f.Read(stagedFile), staged)
-	if err := d.Commit(fingerprint([]byte("new CA"))); !errors.Is(err, ErrRestart) {
+	if err := d.Commit(fingerprint(staged.ServerCA)); !errors.Is(err, ErrRestart) {
 		t.Fatalf("commit the keys: %v", err)
 	}
 	f.Must(d.Install())
