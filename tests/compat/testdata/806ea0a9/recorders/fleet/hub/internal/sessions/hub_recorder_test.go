@@ -18,7 +18,7 @@ func TestRecorderRecording(t *testing.T) {
 	keys, err := secrets.LoadKeyring(key)
 	keep.Must(t, err)
 	keep.SaveFile(t, "hub/recording/secrets.key", key)
-	shell := keep.Fill(session.Transcript{Recording: session.Recording{ID: idAt(keep.Time) + "-4bba4740", User: "ann", Site: "store-1"}})
+	shell := keep.Fill(session.Transcript{Recording: session.Recording{ID: idAt(keep.Time) + "4bba4740", User: "ann", Site: "store-1"}})
 	info, err := codec{keys}.encodeInfo(shell.Recording)
 	keep.Must(t, err)
 	chunk, err := codec{keys}.encodeChunk(chunkName(shell.ID, 0), shell.Events)
