@@ -16,7 +16,7 @@ import (
 // A shop that grew under the third release has one voter. It gets three when its first server is upgraded.
 func TestShopThatGrewBeforeAnUpgrade(t *testing.T) {
 	tier.Soak(t, 4*time.Minute, tier.ThirdRelease)
-	s := openShop(t, shopOptions{plainDisks: true, oneNode: true, spareNodes: 2, binary: releases.ThirdBinary(t)})
+	s := openShop(t, shopOptions{plainDisks: true, oneNode: true, spareNodes: 2, binary: releases.V03.Binary(t)})
 	n1, n2, n3 := s.nodes[0], s.site.Node(2), s.site.Node(3)
 	s.addServers(n2, n3)
 	s.awaitShown(shopName, threeCurrentCopies.String())

@@ -1,6 +1,6 @@
-// Package released gives tests the source and the binary of each release.
+// Package released gives tests the binary of each release.
 //
-// scripts/released builds both from Git history, once, below out/. ATOLL_RELEASED_COMMIT, such as
+// scripts/released builds it from Git history, once, below out/. ATOLL_RELEASED_COMMIT, such as
 // ATOLL_RELEASED_993c5ade, names a binary to use instead.
 package released
 
@@ -26,28 +26,22 @@ const (
 	V06 Release = "993c5ade"
 )
 
-// Source returns the directory of the release's source. Tests must not change it.
-func (r Release) Source(t testing.TB) string {
-	t.Helper()
-	return filepath.Join(build(t, "--source", string(r)), "src")
-}
-
 // Binary returns the path of the release's binary. Only soak tests may call it: CI has no time for the build.
 func (r Release) Binary(t testing.TB) string {
 	t.Helper()
 	if path := os.Getenv("ATOLL_RELEASED_" + string(r)); path != "" {
 		return path
 	}
-	return filepath.Join(build(t, string(r)), "src", "bin", "atoll")
+	return filepath.Join(build(t, r), "src", "bin", "atoll")
 }
 
-func build(t testing.TB, args ...string) string {
+func build(t testing.TB, r Release) string {
 	t.Helper()
-	if exec.Command("git", "-c", "safe.directory=*", "cat-file", "-e", string(V01)).Run() != nil {
+	if exec.Command("git", "-c", "safe.directory=*", "cat-file", "-e", string(r)).Run() != nil {
 		t.Skip("needs the Git history, which a source archive and a shallow clone lack")
 	}
 	var stderr bytes.Buffer
-	cmd := exec.Command(script(t), args...)
+	cmd := exec.Command(script(t), string(r))
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
