@@ -5,9 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,6 +20,7 @@ import (
 	"k8s.io/client-go/discovery"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub"
 	"github.com/atollhq/atoll/internal/checktest"
 	"github.com/atollhq/atoll/internal/releasedtest"
@@ -140,20 +144,32 @@ func expectWorkGoesOn(t *testing.T, site, token, history string) {
 	if out := c.git("push", "hub", "main"); !strings.Contains(out, "r-000003") {
 		t.Fatalf("the push makes no third release:\n%s", out)
 	}
-	eventually(t, "the new app, and the others as they were", func() string {
+	// Other bundles would have every site apply its apps again.
+	var second, third api.Release
+	admin(t, http.MethodGet, "/apis/"+api.GroupVersion.String()+"/releases/r-000002", nil, &second)
+	admin(t, http.MethodGet, "/apis/"+api.GroupVersion.String()+"/releases/r-000003", nil, &third)
+	want, got := bundlesOf(second), bundlesOf(third)
+	if delete(got, "news"); len(want) == 0 || !maps.Equal(got, want) {
+		t.Errorf("the apps that the push left alone have the bundles %v, and had %v", got, want)
+	}
+	eventually(t, "the site's apps as they were", func() string {
 		now := checktest.Must(shared.hub.Sites().Desired(t.Context(), site))
-		bundles := map[string]string{}
-		for _, app := range now.Apps {
-			bundles[app.Name] = string(app.Bundle)
-		}
 		for _, app := range before.Apps {
-			if _, err := shared.hub.ReadBundle(app.Bundle); err != nil || bundles[app.Name] != string(app.Bundle) {
-				return fmt.Sprintf("%s had the bundle %s (%v), and has %s", app.Name, app.Bundle, err, bundles[app.Name])
+			kept := slices.ContainsFunc(now.Apps, func(a wire.App) bool { return a.Name == app.Name && a.Bundle == app.Bundle })
+			if _, err := shared.hub.ReadBundle(app.Bundle); err != nil || !kept {
+				return fmt.Sprintf("%s had the bundle %s (%v), and the site has %+v", app.Name, app.Bundle, err, now.Apps)
 			}
-		}
-		if bundles["news"] == "" {
-			return fmt.Sprintf("%s is assigned %v", site, bundles)
 		}
 		return ""
 	})
+}
+
+func bundlesOf(release api.Release) map[string]string {
+	bundles := map[string]string{}
+	for _, app := range release.Spec.Apps {
+		for _, variant := range app.Variants {
+			bundles[app.Name] += variant.Digest
+		}
+	}
+	return bundles
 }
