@@ -48,6 +48,7 @@ type Site struct {
 	Reachable bool
 	Since     time.Time // when it came, or went
 	Held      bool      // pinned or suspended: it is left alone
+	Outdated  bool      // Held until its upgrade, after which it gets what is done without waves
 	Told      bool      // to run the release; when the rollout is undone, the one to go back to
 	ToldAt    time.Time // whatever it was told last
 	Given     time.Time // when the rollout brought it something new; zero: it did not
@@ -552,7 +553,7 @@ func (l *look) waveState(w *WaveState, p Wave) State {
 			return Baking
 		}
 	}
-	if p.Approval && (w.Sites > 0 || l.othersFollow()) {
+	if p.Approval && (w.Sites > 0 || l.othersFollow() || l.outdatedFollow()) {
 		return AwaitingApproval
 	}
 	if l.cutOff() {
@@ -564,6 +565,11 @@ func (l *look) waveState(w *WaveState, p Wave) State {
 // othersFollow tells whether a later wave has sites. An approval is for them: it is asked for although no site is left in the wave that was to be looked at.
 func (l *look) othersFollow() bool {
 	return slices.ContainsFunc(l.st.Waves[l.st.Wave+1:], func(w WaveState) bool { return w.Sites > 0 })
+}
+
+// outdatedFollow reports whether this wave or a later one has an outdated site, which must not get unapproved content by its upgrade.
+func (l *look) outdatedFollow() bool {
+	return slices.ContainsFunc(l.sites, func(s Site) bool { return s.Outdated && s.Wave >= l.st.Wave })
 }
 
 // open counts the sites of all waves that can be reached and have not been told, and those that change.
