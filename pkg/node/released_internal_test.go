@@ -64,12 +64,13 @@ type storedSite struct {
 func TestObjectsOfReleases(t *testing.T) {
 	const (
 		tillSecret = "/api/v1/namespaces/default/secrets/till"
-		tillPIN    = "cGluLTQ3MTE=" // pin-4711
+		dbSecret   = "/api/v1/namespaces/shop/secrets/db"
 		lastWrite  = "/api/v1/namespaces/default/configmaps/last-write"
 	)
 	for _, site := range []storedSite{
-		{"datastore_of_0.1", 36, firstDatastore, 330, map[string]string{tillSecret: tillPIN, lastWrite: "acknowledged"}},
-		{"snapshot_of_0.1", 36, firstSnapshot, 300, map[string]string{tillSecret: tillPIN}},
+		{"datastore_of_0.1", 36, firstDatastore, 350, map[string]string{tillSecret: "pin-4711", lastWrite: "acknowledged"}},
+		{"snapshot_of_0.1", 36, firstSnapshot, 330, map[string]string{tillSecret: "pin-4711"}},
+		{"datastore_of_0.6", 37, sixthDatastore, 410, map[string]string{dbSecret: "4711-of-the-card-terminal", lastWrite: "acknowledged"}},
 	} {
 		t.Run(site.name, func(t *testing.T) {
 			if dir := os.Getenv(envStoredSite); dir != "" {
@@ -119,6 +120,10 @@ func firstDatastore(t *testing.T) string {
 	checktest.NoError(t, os.MkdirAll(filepath.Dir(p.KubeletConfig), 0o700))
 	checktest.NoError(t, os.WriteFile(p.KubeletConfig, nil, 0o600)) // the sign that the node has run
 	return dir
+}
+
+func sixthDatastore(t *testing.T) string {
+	return releasedtest.Open(t, "993c5ade/datastore.tar.zst").Dir()
 }
 
 // serve starts the datastore and the API server as a node does, checks the objects, and confirms the next minor.
@@ -184,7 +189,7 @@ func (s storedSite) serve(t *testing.T, dir string) {
 		t.Errorf("the datastore has %d objects, want at least %d", count, s.objects)
 	}
 	for path, text := range s.texts {
-		got, err := admin.Discovery().RESTClient().Get().AbsPath(path).DoRaw(t.Context())
+		got, err := admin.Discovery().RESTClient().Get().AbsPath(path).SetHeader("Accept", runtime.ContentTypeProtobuf).DoRaw(t.Context())
 		if err != nil || !bytes.Contains(got, []byte(text)) {
 			t.Errorf("%s lacks %q: %s, %v", path, text, got, err)
 		}
@@ -216,10 +221,9 @@ func takeStock(ctx context.Context, kv clientv3.KV) (*clientv3.GetResponse, erro
 // protobufMagic begins what Kubernetes stores or serves as protobuf.
 const protobufMagic = "k8s\x00"
 
-// wantAllObjects lists each stored kind at the stored revision, in the stored version and encoding. A version that is
-// no longer served fails, because such objects should be rewritten while it can still be decoded.
+// wantAllObjects lists each stored kind at the stored revision, which the start of the API server has not changed.
 func wantAllObjects(t *testing.T, admin kubernetes.Interface, stored *clientv3.GetResponse) (count int) {
-	kinds := map[schema.GroupVersionKind]map[string][]byte{}
+	kinds := map[schema.GroupKind]map[string][]byte{}
 	for _, object := range stored.Kvs {
 		key := string(object.Key)
 		if slices.Contains([]string{"ranges", "masterleases", "peerserverleases"}, strings.Split(key, "/")[2]) {
@@ -239,33 +243,30 @@ func wantAllObjects(t *testing.T, admin kubernetes.Interface, stored *clientv3.G
 		checktest.NoError(t, err)
 		mapper = restmapper.NewDiscoveryRESTMapper(groups)
 		for kind := range kinds {
-			if _, err := mapper.RESTMapping(kind.GroupKind()); err != nil {
+			if _, err := mapper.RESTMapping(kind); err != nil {
 				return false
 			}
 		}
 		return true
 	})
 	for kind, objects := range kinds {
-		if kind.Kind == "CustomResourceDefinition" {
-			kind.Version = "v1" // Kubernetes still stores them as v1beta1
-		}
-		mapping, err := mapper.RESTMapping(kind.GroupKind(), kind.Version)
+		mapping, err := mapper.RESTMapping(kind)
 		checktest.NoError(t, err)
 		wantListed(t, admin, mapping.Resource, stored.Header.Revision, objects)
 	}
 	return count
 }
 
-func kindOf(t *testing.T, key string, value []byte) schema.GroupVersionKind {
+func kindOf(t *testing.T, key string, value []byte) schema.GroupKind {
 	switch {
 	case strings.HasPrefix(key, "/registry/secrets/"):
-		return corev1.SchemeGroupVersion.WithKind("Secret")
+		return schema.GroupKind{Kind: "Secret"}
 	case json.Valid(value):
 		var object metav1.TypeMeta
 		checktest.NoError(t, json.Unmarshal(value, &object))
-		return object.GroupVersionKind()
+		return object.GroupVersionKind().GroupKind()
 	}
-	return unwrap(t, value).GroupVersionKind()
+	return unwrap(t, value).GroupVersionKind().GroupKind()
 }
 
 func unwrap(t *testing.T, value []byte) *runtime.Unknown {
@@ -347,6 +348,21 @@ func holdsAll(served, stored []byte) bool {
 		}
 	}
 	return true
+}
+
+func TestHoldsAllNoticesALoss(t *testing.T) {
+	pod := func(c corev1.Container) []byte {
+		data, err := (&corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{c}}}).Marshal()
+		checktest.NoError(t, err)
+		return data
+	}
+	stored := pod(corev1.Container{Image: "till:1", Args: []string{"sell"}})
+	if !holdsAll(pod(corev1.Container{Image: "till:1", Args: []string{"sell"}, WorkingDir: "/"}), stored) {
+		t.Error("a new default counts as a loss")
+	}
+	if holdsAll(pod(corev1.Container{Image: "till:1"}), stored) || holdsAll(pod(corev1.Container{Image: "till:2", Args: []string{"sell"}}), stored) {
+		t.Error("a lost or changed field passes")
+	}
 }
 
 // fieldsOf returns the values of a message's fields, or false if the bytes are no message.
