@@ -128,7 +128,6 @@ func expectServed(t *testing.T, fixture string, stored []storedObject) {
 func expectWorkGoesOn(t *testing.T, site, token, history string) {
 	t.Helper()
 	before := checktest.Must(shared.hub.Sites().Desired(t.Context(), site))
-	awaitRollout(t, "r-000002-prices", api.RolloutAwaitingApproval)
 	c := newClone(t)
 	c.git("remote", "add", "hub", strings.Replace(shared.url, "https://", "https://user:"+token+"@", 1)+"/git/fleet")
 	eventually(t, "the repository", func() string {
@@ -162,6 +161,9 @@ func expectWorkGoesOn(t *testing.T, site, token, history string) {
 		}
 		return ""
 	})
+	// Only now has today's controller certainly written the state.
+	awaitRollout(t, "r-000003", api.RolloutDone)
+	awaitRollout(t, "r-000002-prices", api.RolloutAwaitingApproval)
 }
 
 func bundlesOf(release api.Release) map[string]string {
