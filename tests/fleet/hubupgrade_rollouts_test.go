@@ -58,7 +58,7 @@ func (b *busyHub) awaitCarried(release string) {
 // Today's hub opens the fixture of TestRecordRollouts, and the same sites connect again.
 func TestRolloutsOfTheFourthRelease(t *testing.T) {
 	tier.CI(t, 20*time.Second)
-	reopenBusyHub(t, releasedtest.FourthHub(t))
+	reopenBusyHub(t, releasedtest.Open(t, "4ed177bf/rollouts.tar.zst"))
 }
 
 // ageRollouts applies what time alone does to the fixture: the bake ends, and the slow site fails by its silence, at

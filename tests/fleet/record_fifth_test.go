@@ -97,7 +97,7 @@ func (b *busyHub) record(archive string) {
 
 func TestRolloutsOfTheFifthRelease(t *testing.T) {
 	tier.Full(t, 20*time.Second)
-	reopenBusyHub(t, releasedtest.FifthHub(t))
+	reopenBusyHub(t, releasedtest.Open(t, "cb6f6711/rollouts.tar.zst"))
 }
 
 // reopenBusyHub starts today's hub on a recorded one's data, and connects the same sites again. Neither that nor an

@@ -183,7 +183,7 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time, b *planBuffers) (na
 		// the release's name, would take it back to the backup outside all waves.
 		leftAlone := !s.eligible || p.withheld || (s.ahead && p.assigned) || (s.restored && r.IsEmpty())
 		input[n] = rollout.Site{
-			Wave: wave, Reachable: s.reachable, Since: s.since, Held: leftAlone,
+			Wave: wave, Reachable: s.reachable, Since: s.since, Held: leftAlone, Outdated: p.withheld && s.eligible && !r.IsEmpty(),
 			Told: p.assigned, ToldAt: cmp.Or(p.deadlineAt, s.assignedAt), Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
 			Unaffected: wave == rollout.Later && p.givenAt.IsZero(), Measuring: p.measuring, Breached: p.breached, Trade: p.trade,
 		}
