@@ -567,9 +567,9 @@ func (l *look) othersFollow() bool {
 	return slices.ContainsFunc(l.st.Waves[l.st.Wave+1:], func(w WaveState) bool { return w.Sites > 0 })
 }
 
-// outdatedFollow reports whether this wave or a later one has an outdated site, which must not get unapproved content by its upgrade.
+// outdatedFollow reports whether an outdated site comes in this wave or after it. Its upgrade must bring it no unapproved content.
 func (l *look) outdatedFollow() bool {
-	return slices.ContainsFunc(l.sites, func(s Site) bool { return s.Outdated && s.Wave >= l.st.Wave })
+	return slices.ContainsFunc(l.sites, func(s Site) bool { return s.Outdated && (s.Wave == Later || s.Wave >= l.st.Wave) })
 }
 
 // open counts the sites of all waves that can be reached and have not been told, and those that change.
