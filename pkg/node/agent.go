@@ -11,7 +11,7 @@ import (
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/failover"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/host/clocksync"
+	"github.com/atollhq/atoll/pkg/host/timesync/clocksync"
 	"github.com/atollhq/atoll/pkg/node/apiservers"
 	"github.com/atollhq/atoll/pkg/node/join"
 	"github.com/atollhq/atoll/pkg/security/pki"

@@ -10,9 +10,9 @@ import (
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/kube/proxy"
-	"github.com/atollhq/atoll/pkg/network/clusterdns"
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/network/dns"
+	"github.com/atollhq/atoll/pkg/network/dns/clusterdns"
 	"github.com/atollhq/atoll/pkg/node/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/layout"
 )

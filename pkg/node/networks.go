@@ -8,7 +8,7 @@ import (
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/network/networks"
-	"github.com/atollhq/atoll/pkg/network/virtualip"
+	"github.com/atollhq/atoll/pkg/network/vip/virtualip"
 	"github.com/atollhq/atoll/pkg/status/health"
 )
 

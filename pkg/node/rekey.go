@@ -5,7 +5,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/node/backup"
 	"github.com/atollhq/atoll/pkg/security/rekey"
-	"github.com/atollhq/atoll/pkg/security/rekeying"
+	"github.com/atollhq/atoll/pkg/security/rekey/rekeying"
 )
 
 // openKeys completes a rekey's switch. It must run before anything reads a key or token.

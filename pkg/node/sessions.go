@@ -14,13 +14,13 @@ import (
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/formation/retirement"
+	"github.com/atollhq/atoll/pkg/formation/retire/retirement"
 	"github.com/atollhq/atoll/pkg/network/egress"
 	"github.com/atollhq/atoll/pkg/network/peers"
 	"github.com/atollhq/atoll/pkg/node/recovery"
 	"github.com/atollhq/atoll/pkg/security/sessions"
 	"github.com/atollhq/atoll/pkg/status"
-	"github.com/atollhq/atoll/pkg/upgrade/hostupdates"
+	"github.com/atollhq/atoll/pkg/upgrade/hostupdate/hostupdates"
 	"github.com/atollhq/atoll/pkg/upgrade/maintenance"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/formation"
-	"github.com/atollhq/atoll/pkg/host/clocksync"
 	"github.com/atollhq/atoll/pkg/host/timesync"
+	"github.com/atollhq/atoll/pkg/host/timesync/clocksync"
 	"github.com/atollhq/atoll/pkg/network/nodeip"
 	"github.com/atollhq/atoll/pkg/network/peers"
 	"github.com/atollhq/atoll/pkg/status"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/network/vip"
-	"github.com/atollhq/atoll/pkg/network/virtualip"
+	"github.com/atollhq/atoll/pkg/network/vip/virtualip"
 	"github.com/atollhq/atoll/pkg/node/membership"
 	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/pkg/status/health"

@@ -11,7 +11,7 @@ import (
 	"github.com/atollhq/atoll/pkg/host/hardware"
 	"github.com/atollhq/atoll/pkg/host/machine"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
-	"github.com/atollhq/atoll/pkg/network/clusterdns"
+	"github.com/atollhq/atoll/pkg/network/dns/clusterdns"
 	"github.com/atollhq/atoll/pkg/node/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/layout"
 	"github.com/atollhq/atoll/pkg/runtime/shimgroups"

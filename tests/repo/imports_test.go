@@ -36,16 +36,16 @@ var leaves = []string{
 var adapters = []string{
 	"pkg/devices/twins",
 	"pkg/failover/liveness",
-	"pkg/formation/retirement",
-	"pkg/host/clocksync", "pkg/host/hardware", "pkg/host/machine",
+	"pkg/formation/retire/retirement",
+	"pkg/host/timesync/clocksync", "pkg/host/hardware", "pkg/host/machine",
 	"pkg/images/imagepull",
-	"pkg/network/clusterdns", "pkg/network/exposure", "pkg/network/netprobe", "pkg/network/networks",
-	"pkg/network/virtualip",
-	"pkg/security/auditfilter", "pkg/security/diskpeers", "pkg/security/profile", "pkg/security/rekeying",
+	"pkg/network/dns/clusterdns", "pkg/network/exposure", "pkg/network/netprobe", "pkg/network/networks",
+	"pkg/network/vip/virtualip",
+	"pkg/security/auditfilter", "pkg/security/diskpeers", "pkg/security/profile", "pkg/security/rekey/rekeying",
 	"pkg/status/health", "pkg/status/support",
 	"pkg/telemetry/nodemqtt", "pkg/telemetry/nodetelemetry",
 	"pkg/trade/podguard", "pkg/trade/verdict",
-	"pkg/upgrade/hostupdates", "pkg/upgrade/upgrader",
+	"pkg/upgrade/hostupdate/hostupdates", "pkg/upgrade/upgrader",
 }
 
 // neighbours may import one another although both are features. The key is "importer -> imported".

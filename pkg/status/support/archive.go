@@ -13,7 +13,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/diagnose"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/host/timesync"
-	"github.com/atollhq/atoll/pkg/network/clusterdns"
+	"github.com/atollhq/atoll/pkg/network/dns/clusterdns"
 	"github.com/atollhq/atoll/pkg/network/nodeip"
 	"github.com/atollhq/atoll/pkg/node/layout"
 	"github.com/atollhq/atoll/pkg/status"

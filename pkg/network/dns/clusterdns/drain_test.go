@@ -23,7 +23,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/atollhq/atoll/internal/checktest"
-	"github.com/atollhq/atoll/pkg/network/clusterdns"
+	"github.com/atollhq/atoll/pkg/network/dns/clusterdns"
 )
 
 type dnsSite struct {

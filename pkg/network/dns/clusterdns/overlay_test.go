@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/atollhq/atoll/internal/run"
-	"github.com/atollhq/atoll/pkg/network/clusterdns"
+	"github.com/atollhq/atoll/pkg/network/dns/clusterdns"
 )
 
 func TestTheEndpointWaitsForTheOverlay(t *testing.T) {
