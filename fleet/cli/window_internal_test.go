@@ -22,9 +22,9 @@ func TestPrintWindows(t *testing.T) {
 		},
 	}
 	sites := []api.Site{{ObjectMeta: metav1.ObjectMeta{Name: "a", Labels: south}}, {Spec: api.SiteSpec{TimeZone: "Europe/Oslo"}}}
-	const want = `NAME   KIND    DAYS  HOURS         DATES         SELECTOR      SITES  DECLARED IN
-night  Window  all   02:00..05:00  all           all           2      fleet.yaml
-sale   Freeze  all   all           ..2026-12-27  region=south  1      API
+	const want = `NAME   KIND    DAYS  HOURS         DATES         SELECTOR      SITES  DECLARED IN  APPS
+night  Window  all   02:00..05:00  all           all           2      fleet.yaml   all apps
+sale   Freeze  all   all           ..2026-12-27  region=south  1      API          all apps
 
 1 site has no time zone, so these times apply there in UTC
 `

@@ -45,18 +45,21 @@ func TestTeamQuota(t *testing.T) {
 		"a claim never fitted":  {strings.Replace(claim, "4Gi", "20Gi", 1), claim, "asks for less than before"},
 		"a claim shrinks":       {strings.Replace(claim, "4Gi", "8Gi", 1), claim, "refused|cannot be changed"},
 		"one snapshot":          {"", claim + snapshot("a", "data"), "silent"},
-		"two snapshots":         {"", claim + snapshot("a", "data") + snapshot("b", "data"), "snapshots in namespace a need 12Gi|do not count in 1 adopted cluster (k3s)"},
+		"two snapshots":         {"", claim + snapshot("a", "data") + snapshot("b", "data"), "snapshots in namespace a need 12Gi|!do not count"},
 		"a kept snapshot":       {claim + snapshot("a", "data"), claim + snapshot("b", "data"), "need 12Gi"},
 		"a template's snapshot": {"", set("2") + snapshot("a", "d-till-1"), "snapshots in namespace a need 12Gi"},
 	} {
 		o := newOwners(t, "quota: {limits.memory: 2Gi, requests.storage: 10Gi}",
-			render.Site{Name: "new", Nodes: 3, Variables: map[string]any{"num": int64(2)}}, render.Site{Name: "k3s", Adopted: true})
+			render.Site{Name: "new", Nodes: 3, Variables: map[string]any{"num": int64(2)}}, render.Site{Name: "old"})
 		if row.before != "" {
 			o.expect(name+", before", o.push("a", row.before), "")
 		}
 		o.expect(name, o.push("a", row.now), row.want)
 	}
-	o := newOwners(t, "quota: {limits.memory: 2Gi}")
+	o := newOwners(t, "quota: {requests.storage: 10Gi}", render.Site{Name: "k3s", Adopted: true})
+	o.expect("an adopted cluster", o.push("a", strings.Replace(claim, "replicated", "longhorn", 1)+snapshot("a", "data")+snapshot("b", "data")),
+		"snapshots do not count in 1 adopted cluster (k3s)")
+	o = newOwners(t, "quota: {limits.memory: 2Gi}")
 	o.expect("without sites", o.push("a", teamPods(deployment, "", "1200Mi")), stuck+"on a future site")
 }
 
