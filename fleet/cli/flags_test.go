@@ -154,7 +154,7 @@ func TestFlagsOfSiteImportHaveAnEffect(t *testing.T) {
 		code       int
 		want       string
 	}{
-		{"site,variable:town\na,Plze\xf2\n", "--dry-run", 0, "Plzeò"},
+		{"site,variable:town\na,Plze\xf2\n", "--dry-run", 1, "--encoding"},
 		{"site,variable:town\na,Plze\xf2\n", "--dry-run --encoding windows-1250", 0, "Plzeň"},
 		{"site,label:region\na,south\nb,south\n", "", 0, "2 added"},
 		{"site,label:region\na,south\n", "", 1, "add --prune"},

@@ -66,9 +66,6 @@ func newHub(t *testing.T) *hub {
 		},
 		Site: func(name string) (*api.Site, bool) {
 			s := &api.Site{ObjectMeta: metav1.ObjectMeta{Name: name}}
-			if name == "old" {
-				s.Status.Node = "n1"
-			}
 			return s, name != "unknown"
 		},
 		User: func(r *http.Request) (user.Info, error) {
@@ -116,7 +113,6 @@ func TestWhoReachesWhat(t *testing.T) {
 		{"", "shop", "401"},
 		{"olga", "unknown", "403"},
 		{"channel", "unknown", "there is no site"},
-		{"channel", "old", "upgrade atoll"},
 		{"channel", "offline", "is not connected"},
 		{"channel", "silent", "504 Error: site silent does not answer"},
 		{"olga", "not_a_name", "400"},

@@ -32,7 +32,9 @@ func (s *Store) Connected(ctx context.Context, site, hub string, hello wire.Hell
 			st.Kubernetes, st.Agent, st.Capability = hello.Versions.Kubernetes, hello.Versions.Atoll, hello.Versions.Capability
 			fellBehind := st.Outdated() && !wasOutdated
 			// Until this hello the site was assigned apps as if a current atoll ran it, and the agent must not fetch those.
-			rebuilt = rebuilt || (fellBehind || hello.Versions.Adopted && !st.Adopted) && hello.Generation == 0
+			// A site that went back a version keeps its apps, even if its new leader does not know its generation yet.
+			fromOldMedia := fellBehind && st.Generation == 0
+			rebuilt = rebuilt || (fromOldMedia || hello.Versions.Adopted && !st.Adopted) && hello.Generation == 0
 			st.Adopted = hello.Versions.Adopted
 			if fellBehind || st.Adopted { // no report may ever replace these
 				st.Trade, st.Certificates, st.Devices = nil, nil, nil

@@ -552,9 +552,10 @@ func TestNewKeyNewBoxes(t *testing.T) {
 		}
 		return got.Status
 	}
+	versions := wire.Versions{Capability: wire.Capability}
 	connect := func(generation int64) {
 		t.Helper()
-		if err := s.Connected(ctx, "a", "hub-1", wire.Hello{Node: "n1", Generation: generation, States: wire.StatesHash(nil)}); err != nil {
+		if err := s.Connected(ctx, "a", "hub-1", wire.Hello{Node: "n1", Generation: generation, States: wire.StatesHash(nil), Versions: versions}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -573,6 +574,8 @@ func TestNewKeyNewBoxes(t *testing.T) {
 	for _, generation := range []int64{0, told, 0} { // a server that has just begun to lead may not know yet what the site has
 		connect(generation)
 	}
+	versions.Capability = wire.OldestCapability - 1 // nor after the site has gone back a version
+	connect(0)
 	enrol()
 	connect(told)
 	if d, err := s.Desired(ctx, "a"); err != nil || d.Release != "r-1" {

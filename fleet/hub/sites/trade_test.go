@@ -42,6 +42,6 @@ func TestVerdictIsNeverOlderThanItSays(t *testing.T) {
 		want("the survivor speaks", alone(), time.Minute, "cannot trade: only n2")
 		want("the survivor falls silent", nil, 5*time.Minute, "unknown for 5m*; before that: cannot trade: only n2")
 		want("the site is back", errors.Join(connect(wire.Capability), report()), 0, "can trade")
-		want("a downgrade", connect(wire.CapabilityRemote), 0, "*older than 0.6*")
+		want("a downgrade", connect(wire.CapabilityRemote), 0, api.OutdatedText)
 	})
 }
