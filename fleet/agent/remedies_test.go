@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // author pushes the app pos through the hub's renderer to a site.
@@ -104,6 +105,9 @@ func TestRemediesReachTheSite(t *testing.T) {
 	for _, engine := range []string{"raw", "kustomize", "helm", "helm-site"} {
 		for _, owner := range []string{"platform", "team"} {
 			t.Run(engine+"/"+owner, func(t *testing.T) {
+				if engine != "helm" || owner != "platform" { // which follows the most remedies
+					slowtest.Skip(t)
+				}
 				a := &author{shop: openShop(t, 1), engine: engine}
 				if owner == "team" {
 					a.team = a.name

@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // situation is a step between two releases of one app. testdata/situations/README.md explains the keys.
@@ -58,9 +59,14 @@ func TestSituations(t *testing.T) {
 		var all []situation
 		merged := checktest.Must(yaml.YAMLToJSON(checktest.Must(os.ReadFile(file)))) // the strict parser refuses merge keys
 		checktest.NoError(t, yaml.UnmarshalStrict(merged, &all))
-		for _, written := range all {
+		for i, written := range all {
 			playing.Go(func() error {
-				t.Run(written.Name, func(t *testing.T) { openPlay(t, written, controllers).run() })
+				t.Run(written.Name, func(t *testing.T) {
+					if i%6 != 0 { // a sample of each file
+						slowtest.Skip(t)
+					}
+					openPlay(t, written, controllers).run()
+				})
 				return nil
 			})
 		}

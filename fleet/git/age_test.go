@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 func TestTheLimitOfRefsSparesPlansAndReplacements(t *testing.T) {
@@ -42,6 +43,7 @@ func TestTheLimitOfRefsSparesPlansAndReplacements(t *testing.T) {
 }
 
 func TestCloneOfMoreThanTenThousandTags(t *testing.T) {
+	slowtest.Skip(t)
 	h := newHub(t, git.Config{})
 	work := h.work(1)
 	h.git(work, "push", "-q", "origin", "main")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/git"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // TestMain is a hub of its own when it is told to be one, so that tests can kill it.
@@ -60,6 +61,7 @@ func process(t *testing.T, dir string, limit int) (url string, cmd *exec.Cmd) {
 }
 
 func TestHubKilledAtAnyInstantOfAPush(t *testing.T) {
+	slowtest.Skip(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	chance := rand.New(rand.NewPCG(seed, 1))

@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 func TestRetentionHasAMinimum(t *testing.T) {
@@ -31,6 +32,7 @@ func TestRetentionHasAMinimum(t *testing.T) {
 }
 
 func TestOldReleases(t *testing.T) {
+	slowtest.Skip(t)
 	ctx, releases := t.Context(), kinds.Client[api.Release](shared.objects)
 	simulate(t, "aged", 1)
 	all, _ := shared.hub.Sites().AllRemembered()

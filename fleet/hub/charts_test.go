@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // pushChart makes the requests of `helm push`, as the administrator, and returns the package's digest.
@@ -42,6 +43,7 @@ func pushPackage(t *testing.T, path, name string, chart []byte) string {
 }
 
 func TestChartsOfTheHubsRegistryNeedNoSetup(t *testing.T) {
+	slowtest.Skip(t)
 	t.Setenv("ATOLL_CACHE_DIR", t.TempDir())
 	f := newTeamFleet(t, "charts")
 	defer f.dissolve()

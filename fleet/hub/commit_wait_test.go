@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/cli"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 func (c *clone) commitHash(files map[string]string) string {
@@ -50,6 +51,7 @@ func startWait(t *testing.T, commit, waiting string) (finish func(code int, want
 
 // A hosted Source plays the Git host from which the hub pulls a team's repository.
 func TestWaitForAPulledCommit(t *testing.T) {
+	slowtest.Skip(t)
 	f := newTeamFleet(t, "pulled")
 	defer f.dissolve()
 	createSource(t, "pulled-host", api.SourceSpec{Type: "Hosted", Branch: "prod"})
@@ -118,6 +120,7 @@ func TestWaitForAPulledCommit(t *testing.T) {
 }
 
 func TestWaitForOneCommitAmongOthers(t *testing.T) {
+	slowtest.Skip(t)
 	f := newTeamFleet(t, "among")
 	defer f.dissolve()
 	f.rollOut("b", "signs", "signs-1")

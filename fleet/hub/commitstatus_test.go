@@ -15,10 +15,12 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // A hosted Source plays the Git host, and a server that holds its answers back plays that host's API.
 func TestCommitStatusesOfATeam(t *testing.T) {
+	slowtest.Skip(t)
 	f := newTeamFleet(t, "told")
 	defer f.dissolve()
 	var posted buffer

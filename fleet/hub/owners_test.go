@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/timeline"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // command runs `atoll fleet` as the clone's user.
@@ -65,6 +66,7 @@ func awaitOutput(t *testing.T, c *clone, line, pattern string) (out string) {
 }
 
 func TestATeamsUndoKeepsToFreezesAndHolds(t *testing.T) {
+	slowtest.Skip(t)
 	f := newTeamFleet(t, "frozen")
 	defer f.dissolve()
 	var hold *wire.Hold
@@ -92,6 +94,7 @@ func TestATeamsUndoKeepsToFreezesAndHolds(t *testing.T) {
 }
 
 func TestDiffLeavesOutTheTeamsApps(t *testing.T) {
+	slowtest.Skip(t)
 	f := newTeamFleet(t, "diffs")
 	defer f.dissolve()
 	f.rollOut("a", "points", "points-1")

@@ -9,9 +9,11 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 func TestHoldingAnOlderRolloutWithdrawsItsApproval(t *testing.T) {
+	slowtest.Skip(t)
 	f := newBusyFleet(t, "older", "{}")
 	defer f.close()
 	first := awaitRollout(t, f.push("a", "2"), api.RolloutDone).Name

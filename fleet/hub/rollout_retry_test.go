@@ -8,6 +8,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // rollsBackUntil makes a site roll an app back until the site has got a number of requests to retry.
@@ -26,6 +27,7 @@ func (s *shop) rollsBackUntil(app string, retries int) {
 }
 
 func TestATeamRetriesItsRollout(t *testing.T) {
+	slowtest.Skip(t)
 	f := openAccessFleet(t)
 	defer f.removeTeams()
 	lea, vic := teamMember(t, "retry-lea", "operator", "", "loyalty"), teamMember(t, "retry-vic", "viewer", "", "loyalty")
@@ -71,6 +73,7 @@ func TestATeamRetriesItsRollout(t *testing.T) {
 
 // A site of 0.5 may roll an undo back. The team's undo also shows whose release names its app's version.
 func TestARepeatedUndoRepairsASite(t *testing.T) {
+	slowtest.Skip(t)
 	f := openAccessFleet(t)
 	defer f.removeTeams()
 	admin := signIn(t, "undo-admin", "cluster-admin")

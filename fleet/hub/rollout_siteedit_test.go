@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/cli/hubclient"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // warningsOf steers a rollout as the CLI does, and returns the hub's warnings.
@@ -34,6 +35,7 @@ func (f *busyFleet) edit(printer string) string {
 }
 
 func TestUndoOfASiteEdit(t *testing.T) {
+	slowtest.Skip(t)
 	f := newBusyFleet(t, "edit", "{}")
 	defer f.close()
 	f.edit("old")
@@ -63,6 +65,7 @@ func TestUndoOfASiteEdit(t *testing.T) {
 }
 
 func TestSiteEditAtASiteThatWaits(t *testing.T) {
+	slowtest.Skip(t)
 	c := fleetClone(t, "edit-waits-dev")
 	s := openStagingShop(t, "edit-waits", "UTC")
 	defer func() {

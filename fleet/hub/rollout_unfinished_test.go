@@ -11,10 +11,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // Pushes while a release waits for approval: something else lets nothing pass, and a fix goes to the shops that try out what it mends.
 func TestPushesWhileAReleaseWaits(t *testing.T) {
+	slowtest.Skip(t)
 	const count, each = 20, 4
 	simulate(t, "gate", count)
 	c := fleetClone(t, "greta")
@@ -107,6 +109,7 @@ func TestMoreShopsWhileAReleaseWaits(t *testing.T) {
 
 // While other values wait for approval at one group of shops, somebody changes those of another: they go in waves too.
 func TestValuesOfAnotherGroupGoInWaves(t *testing.T) {
+	slowtest.Skip(t)
 	const count = 6
 	simulate(t, "left", count)
 	simulate(t, "right", count)
@@ -151,6 +154,7 @@ func TestValuesOfAnotherGroupGoInWaves(t *testing.T) {
 
 // Shops have what was released after the backup from which the hub was restored. Whatever is pushed next takes that away: in waves, not everywhere at once.
 func TestAPushAfterARestoreGoesInWaves(t *testing.T) {
+	slowtest.Skip(t)
 	const count = 6
 	simulate(t, "back", count)
 	c := fleetClone(t, "rosa")

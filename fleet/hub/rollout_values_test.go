@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // What is undone may be values of variables alone, with which no bundle changes. They do not come back with somebody else's push.
 func TestUndoneValuesStayUndone(t *testing.T) {
+	slowtest.Skip(t)
 	shops := []*shop{joinShop(t, "desk-a", "desk"), joinShop(t, "desk-b", "desk")}
 	c := fleetClone(t, "della")
 	group := func(value string) map[string]string {

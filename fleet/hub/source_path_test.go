@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 func awaitApps(t *testing.T, s *shop, want string) {
@@ -68,6 +69,7 @@ func TestAFleetInADirectory(t *testing.T) {
 }
 
 func TestATeamInADirectory(t *testing.T) {
+	slowtest.Skip(t)
 	f := newTeamFleet(t, "nested")
 	defer f.dissolve()
 	checktest.NoError(t, patchSourceSpec("nested-a", `{"path":"deploy"}`))

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 // teamFleet is a platform with simulated sites, and two teams that are named after the test.
@@ -192,6 +193,7 @@ func TestTeamsReleaseFromTheirOwnRepositories(t *testing.T) {
 }
 
 func TestTeamsDoNotBlockEachOther(t *testing.T) {
+	slowtest.Skip(t)
 	f := newTeamFleet(t, "apart")
 	defer f.dissolve()
 	f.a.commit("good", f.app("points", "a", "points-1"))

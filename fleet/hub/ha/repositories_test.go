@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/git"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/slowtest"
 	"github.com/atollhq/atoll/pkg/datastore/external/postgrestest"
 )
 
@@ -124,6 +125,7 @@ func TestPushWhileTheLeadChanges(t *testing.T) {
 
 // A single hub becomes a replica: its repositories go to the database, and repacked packs leave the database.
 func TestRepositoriesOfAHubThatWasAlone(t *testing.T) {
+	slowtest.Skip(t)
 	database := postgrestest.Start(t, "postgres")
 	a, b := newReplica(t, database), newReplica(t, database)
 	work := t.TempDir()

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 )

@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/backup"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/slowtest"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
@@ -178,6 +179,7 @@ func TestTurningBackupsOffStopsAnUpload(t *testing.T) {
 }
 
 func TestACronScheduleIsShiftedAndNotOverdueAtNight(t *testing.T) {
+	slowtest.Skip(t)
 	scenario(t, func(s *site, _ *volume) {
 		s.change(8*time.Hour, func() {
 			s.spec = &settings.Backups{Destination: backup.Directory, Recipients: s.spec.Recipients, Schedule: "CRON_TZ=UTC 0 9-18 * * *"}
