@@ -105,7 +105,7 @@ func TestRemediesReachTheSite(t *testing.T) {
 	for _, engine := range []string{"raw", "kustomize", "helm", "helm-site"} {
 		for _, owner := range []string{"platform", "team"} {
 			t.Run(engine+"/"+owner, func(t *testing.T) {
-				if engine != "helm" || owner != "platform" { // which follows the most remedies
+				if engine != "helm" || owner != "platform" { // a sample
 					slowtest.Skip(t)
 				}
 				a := &author{shop: openShop(t, 1), engine: engine}

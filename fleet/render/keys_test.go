@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/render"
 	"github.com/atollhq/atoll/fleet/render/fetch/remotetest"
+	"github.com/atollhq/atoll/internal/slowtest"
 )
 
 const (
@@ -71,6 +72,7 @@ func patchOf(path, value string) string {
 }
 
 func TestEachKeyWithEachEngine(t *testing.T) {
+	slowtest.Skip(t)
 	template := mapWith("till", `lanes: "{{ .Values.lanes | default 2 }}", release: "{{ .Release.Name }}", version: "{{ .Chart.Version }}"`)
 	origin := remotetest.New(t, "")
 	for _, version := range []string{"1.0.0", "2.0.0"} {

@@ -18,7 +18,7 @@ func TestRelink(t *testing.T) {
 		{"index", "[all](../README.md)", "[all](../index.md)"},
 		{"page outside docs", "[s](../../SECURITY.md)", "[s](../SECURITY.md)"},
 		{"source file", "[The design](../../pkg/DESIGN.md#x)", "The design (`pkg/DESIGN.md`)"},
-		{"source file by its path", "[internal/run](../../pkg/run/run.go)", "`internal/run/run.go`"},
+		{"source file by its path", "[internal/run](../../internal/run/run.go)", "`internal/run/run.go`"},
 		{"fragment and URL", "[a](#a) [b](https://example.com/b.md)", "[a](#a) [b](https://example.com/b.md)"},
 		{"code", "`[a](b.md)`\n```\n[a](b.md)\n```", "`[a](b.md)`\n```\n[a](b.md)\n```"},
 	} {

@@ -13,7 +13,8 @@ func TestLinksNoServerCode(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	for line := range strings.Lines(string(out)) {
-		if strings.HasPrefix(line, "k8s.io/kubernetes/") || strings.Contains(line, "/fleet/render") || strings.Contains(line, "/fleet/hub") {
+		// A site shares some packages below these two, such as those for Helm.
+		if strings.HasPrefix(line, "k8s.io/kubernetes/") || strings.HasSuffix(line, "/fleet/render\n") || strings.HasSuffix(line, "/fleet/hub\n") {
 			t.Fatalf("the agent links %s", line)
 		}
 	}

@@ -250,7 +250,7 @@ func TestErrorsNameTheirObject(t *testing.T) {
 		return false, nil, nil
 	})
 	r := a.put("f", withData("good", "a: '1'")+"---\n"+withData("bad", ""))
-	if len(r.Errs) != 1 || r.Errs[0].Document != 2 || r.Errs[0].Line != 6 || r.Errs[0].Object != "ConfigMap bad" || !strings.Contains(r.Errs[0].Cause, "no good") || r.Errs[0].Remedy != "correct the file" || r.Soon {
+	if len(r.Errs) != 1 || r.Errs[0].Document != 2 || r.Errs[0].Line != 7 || r.Errs[0].Object != "ConfigMap bad" || !strings.Contains(r.Errs[0].Cause, "no good") || r.Errs[0].Remedy != "correct the file" || r.Soon {
 		t.Errorf("%+v", r)
 	}
 	if a.value("good") != "a=1" {

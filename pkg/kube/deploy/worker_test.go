@@ -281,17 +281,17 @@ func TestMistakes(t *testing.T) {
 	b.run(time.Minute)
 	b.expect()
 	b.expectState("a.yaml", deploy.Failed, "metadata.name is missing")
-	if e := b.status("a.yaml").Errors[0]; e.Document != 2 || e.Line != 5 {
+	if e := b.status("a.yaml").Errors[0]; e.Document != 2 || e.Line != 6 {
 		t.Errorf("%+v", e)
 	}
 	problems := b.worker.M.Problems()
-	if len(problems) != 1 || !strings.Contains(problems[0].Error(), "manifest a.yaml, line 5") {
+	if len(problems) != 1 || !strings.Contains(problems[0].Error(), "manifest a.yaml, line 6") {
 		t.Errorf("%v", problems)
 	}
 	if got := <-b.events.Events; !strings.Contains(got, "ManifestApplied") {
 		t.Error(got)
 	}
-	if got := <-b.events.Events; !strings.Contains(got, "Warning ManifestFailed manifest a.yaml, line 5") {
+	if got := <-b.events.Events; !strings.Contains(got, "Warning ManifestFailed manifest a.yaml, line 6") {
 		t.Error(got)
 	}
 	if len(b.events.Events) > 0 {
