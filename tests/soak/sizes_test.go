@@ -25,7 +25,7 @@ func TestWhichSettingsShortenAUnit(t *testing.T) {
 		{"fleet/TestTelemetryOfARealSite", "ATOLL_TELEMETRY_CUT=2m", true},
 		{"fleet/TestTelemetryOfARealSite", "ATOLL_TELEMETRY_CUT=2h", false},
 		{"fleet/TestShopBadPushes", "ATOLL_SHOP_STEPS=removal", true},
-		{"fuzz/scripts/selfextract/internal/branch/FuzzBranch", "ATOLL_FUZZ_FOR=100x", true},
+		{"fuzz/scripts/selfextract/branch/FuzzBranch", "ATOLL_FUZZ_FOR=100x", true},
 	} {
 		name, value, _ := strings.Cut(c.setting, "=")
 		env := map[string]string{name: value}
