@@ -60,7 +60,7 @@ func losses(path string, stored, read any, except []string) (lost []string) {
 		}
 	default:
 		// A field may gain omitempty.
-		if stored == read || read == nil && (reflect.ValueOf(stored).IsZero() || stored == json.Number("0")) {
+		if stored == read || (read == nil && (reflect.ValueOf(stored).IsZero() || stored == json.Number("0"))) {
 			return nil
 		}
 	}

@@ -41,7 +41,7 @@ func fill(v reflect.Value, name string, within []reflect.Type) {
 			return
 		}
 		for i := range v.NumField() {
-			if f := v.Type().Field(i); f.Tag.Get("json") != "-" && (f.IsExported() || f.Anonymous && f.Type.Kind() == reflect.Struct) {
+			if f := v.Type().Field(i); f.Tag.Get("json") != "-" && (f.IsExported() || (f.Anonymous && f.Type.Kind() == reflect.Struct)) {
 				fill(v.Field(i), f.Name, append(within, v.Type()))
 			}
 		}
