@@ -152,8 +152,8 @@ func TestConflictsDependOnSites(t *testing.T) {
 	o.expect("the platform elsewhere", o.pushFiles(""), "silent")
 	o.expect("the team elsewhere", o.push("a", service), "silent")
 
-	service = published("NodePort", "port: 80, nodePort: 30900") // another load balancer may share any other port
-	o = newOwners(t, "ports: [30900]", render.Site{Name: "new"}, render.Site{Name: "k3s", Adopted: true})
+	service = published("NodePort", "port: 80, nodePort: 30443") // another load balancer may share any other port
+	o = newOwners(t, "ports: [30443]", render.Site{Name: "new"}, render.Site{Name: "k3s", Adopted: true})
 	o.expect("the team, first", o.push("a", service), "silent")
 	o.expect("an adopted cluster", o.push("", service), "on 2 sites (k3s, new)|in 1 adopted cluster (k3s) the first to arrive keeps it")
 }
