@@ -18,8 +18,9 @@
 // carries the lab's mark. No mount and no network namespace file is ever made on the host. While any lab is up, two limits of the host
 // are higher (limits.go) and kernel modules that nodes need are loaded; the limits are restored, the modules stay.
 //
-// Power cut: Kill ends every process of a node at once. With a disk of limited size the file system is shut down first, so that what
-// was not synced is lost, as in a real power cut. With a disk folder the host's page cache survives, so unsynced data is still there.
+// Power cut: Kill silences a node's links and then ends all its processes at once, so that no peer gets a FIN or a reset. With a disk of
+// limited size the file system is shut down first, so that what was not synced is lost, as in a real power cut. With a disk folder the
+// host's page cache survives, so unsynced data is still there.
 //
 // No node may set the clock, which is the machine's: the kernel has no namespace for it. ShiftClock lets the clock of atoll's main process jump
 // (package clock); package vm has other kernels with clocks of their own.

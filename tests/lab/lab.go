@@ -307,6 +307,11 @@ func (l *Lab) Kill(ctx context.Context, nodes ...*Node) error {
 		return fmt.Errorf("cut power: %w", err)
 	}
 	for _, n := range nodes {
+		if err := n.silence(); err != nil {
+			return fmt.Errorf("cut power of %s: %w", n.Name(), err)
+		}
+	}
+	for _, n := range nodes {
 		if err := n.cutPower(); err != nil {
 			return err
 		}

@@ -246,10 +246,21 @@ func appendTo(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 }
 
-// Kill cuts the node's power: every process ends at once, /run and /tmp are lost. The disk stays; see the package comment for what
-// of it is lost. It is not an error when the node is off.
+// Kill cuts the node's power: every process ends at once, no peer is told, /run and /tmp are lost. The disk stays; see the package
+// comment for what of it is lost. It is not an error when the node is off.
 func (n *Node) Kill(ctx context.Context) error {
 	return n.site.lab.Kill(ctx, n)
+}
+
+// silence comes before the end of the node's processes. Their kernel is the host's, which lives on and would close their connections.
+func (n *Node) silence() error {
+	err := n.rewire(func(u uplinks, _ wiring.Namespace) error {
+		return wiring.Silence(u.plan, u.world, u.router, n.site.number, n.number)
+	})
+	if errors.Is(err, ErrOff) {
+		return nil
+	}
+	return err
 }
 
 // cutPower does not wait, so that several nodes can lose power together.

@@ -18,6 +18,18 @@ func SetLAN(router Namespace, node int, open bool) error {
 	return nil
 }
 
+// Silence lets no frame of a node pass any more, on any of its links, until it is plugged in anew. The LANs keep their carrier, so
+// that the node has nothing to react to.
+func Silence(p Plan, world, router Namespace, site, node int) error {
+	for _, port := range []string{PortName(node), secondPort(node)} {
+		// A port whose cable is out has no state to set.
+		if err := router.Do(func() error { return setPort(port, false) }); err != nil && !errors.Is(err, unix.ENETDOWN) {
+			return err
+		}
+	}
+	return world.Do(func() error { return removeLink(worldEnd(p.modemAddress(site, node))) })
+}
+
 // SetWAN opens or blocks a site's line at the provider's end: the router's link stays up too.
 func SetWAN(world Namespace, site int, open bool) error {
 	if err := world.Do(func() error { return setPort(LineName(site), open) }); err != nil {

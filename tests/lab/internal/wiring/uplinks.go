@@ -29,9 +29,12 @@ func IPv6(addr netip.Addr) netip.Addr {
 	return netip.AddrFrom16([16]byte{0: 0xfd, 1: 0x77, 3: b[1], 5: b[2], 15: b[3]})
 }
 
+// worldEnd is the world's name for the point-to-point link that has addr at its other end.
+func worldEnd(addr netip.Addr) string { return fmt.Sprintf("p%x", addr.AsSlice()) }
+
 // connectToWorld adds a point-to-point link. addr is the even address of a /31, and the world gets the other.
 func connectToWorld(world, ns Namespace, name string, addr netip.Addr) error {
-	far := fmt.Sprintf("p%x", addr.AsSlice())
+	far := worldEnd(addr)
 	address := func(name string, addr netip.Addr) error {
 		link, err := netlink.LinkByName(name)
 		if err != nil {

@@ -258,9 +258,9 @@ func PlugNode(p Plan, router, node Namespace, site, number int) error {
 	return nil
 }
 
-// UnplugNode removes a node's cable, as the kernel does when the node's network namespace is gone.
+// UnplugNode removes a node's cables, as the kernel does when the node's network namespace is gone.
 func UnplugNode(router Namespace, number int) error {
-	return router.Do(func() error { return removeLink(PortName(number)) })
+	return router.Do(func() error { return errors.Join(removeLink(PortName(number)), removeLink(secondPort(number))) })
 }
 
 // PortName is the switch's name for a node's port.
