@@ -1,4 +1,4 @@
-// Package lantcp tunes the TCP connections that carry Raft's heartbeats across a LAN.
+// Package lantcp tunes TCP for a LAN, on which a round trip takes a millisecond.
 //
 // TCP waits 200 ms before it repeats a lost segment, and doubles the wait each time. Three losses in a row thus silence
 // a healthy member for longer than an election timeout, which on a bad cable happens every few minutes.
@@ -15,7 +15,7 @@ import (
 const retransmitAfter = 50 * time.Millisecond
 
 // Control returns the Control function of a net.Dialer or net.ListenConfig. Its connections retransmit early, and end
-// when sent bytes stay unacknowledged for giveUpAfter.
+// when sent bytes stay unacknowledged for giveUpAfter, unless that is zero.
 func Control(giveUpAfter time.Duration) func(network, address string, c syscall.RawConn) error {
 	return func(_, _ string, c syscall.RawConn) error {
 		var err error

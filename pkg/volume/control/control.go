@@ -60,6 +60,8 @@ type Desired struct {
 type Peer struct {
 	Address    string `json:"address"`    // host:port
 	CommonName string `json:"commonName"` // of its certificate
+	// GivenUp is set while the site takes the node for dead, or has set it aside.
+	GivenUp bool `json:"givenUp,omitempty"`
 }
 
 // Credentials are in PEM. The certificate serves as server and as client; its addresses and DNS names are not checked.

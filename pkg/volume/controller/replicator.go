@@ -51,7 +51,7 @@ func (c *Controller) desired(credentials control.Credentials, members []Member) 
 			continue
 		}
 		if address := replicatorAddress(node); address != "" {
-			d.Peers[member.Name] = control.Peer{Address: address, CommonName: member.Name}
+			d.Peers[member.Name] = control.Peer{Address: address, CommonName: member.Name, GivenUp: outOfService(node)}
 		}
 	}
 	for _, e := range view.Entries {

@@ -42,7 +42,7 @@ func (e *Engine) serve(ctx context.Context, links map[string]*link) {
 		if next := e.nextCurrent(); err == nil && next != nil {
 			err = e.reconfigure(ctx, next)
 		}
-		e.dropSlow()
+		e.dropDelaying()
 		if err != nil {
 			e.log.Debug("volume's record not changed", "err", err)
 			retry.Sleep(ctx, e.cfg.Timeout/16)
@@ -77,7 +77,7 @@ func (e *Engine) closeLinks() {
 // chooseCurrent returns those of the synced copies that the record should list, or nil if they are too few.
 func chooseCurrent(r record.Record, synced []*link) []*link {
 	next := slices.DeleteFunc(slices.Clone(synced), func(l *link) bool { return l.ended() || !r.Placed(l.node) })
-	next = withoutSlow(next)
+	next = withoutDelaying(next)
 	switch {
 	case len(next) < r.MinCopies():
 		return nil

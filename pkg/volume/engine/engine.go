@@ -27,7 +27,7 @@ import (
 const (
 	// DefaultRefillRate is in bytes per second. It leaves most of a gigabit LAN and of a flash disk to applications.
 	DefaultRefillRate = 16 << 20
-	// DefaultTimeout is how long a copy's node may be silent, and how long a third copy may delay commits.
+	// DefaultTimeout is how long a second copy's node may be silent, and how long a slow third copy may delay commits.
 	DefaultTimeout = 4 * time.Second
 )
 
@@ -49,6 +49,10 @@ type Config struct {
 	Host *peer.Host
 	// Dial returns an authenticated connection to another node's host.
 	Dial func(ctx context.Context, node string) (net.Conn, error)
+	// Answers reports, within a fraction of Timeout, whether the kernel of a node answers. If it is nil, all do.
+	Answers func(ctx context.Context, node string) bool
+	// GivenUp reports whether the site takes a node for dead. Opening then waits for its copy only if it needs it.
+	GivenUp func(node string) bool
 	// Swap stores next if the stored record equals old, and otherwise returns the stored one with record.ErrConflict.
 	// If next equals old it only compares. After any other error the swap may or may not take effect.
 	Swap func(ctx context.Context, old, next record.Record) (record.Record, error)
@@ -118,6 +122,12 @@ type Engine struct {
 // New returns an engine, which does nothing until Run is called.
 func New(cfg Config) *Engine {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
+	if cfg.Answers == nil {
+		cfg.Answers = func(context.Context, string) bool { return true }
+	}
+	if cfg.GivenUp == nil {
+		cfg.GivenUp = func(string) bool { return false }
+	}
 	e := &Engine{
 		cfg: cfg, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("volume", cfg.Record.ID),
 		writer: rand.Text(), wake: make(chan struct{}, 1), scrubs: make(chan struct{}, 1),

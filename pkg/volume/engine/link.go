@@ -113,6 +113,7 @@ func (e *Engine) follow(ctx context.Context, node string, l *link) {
 // keep brings a link up to date and returns when it has ended, with the reason.
 func (e *Engine) keep(ctx context.Context, l *link) error {
 	defer context.AfterFunc(ctx, func() { l.End(peer.ErrEnded) })()
+	defer e.watchSilence(ctx, l)()
 	var err error
 	if !slices.Contains(e.syncedLinks(), l) {
 		if err = e.admit(l); err == nil {

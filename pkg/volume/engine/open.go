@@ -96,8 +96,8 @@ func sources(r record.Record, found map[string]record.Marks) ([]string, obstacle
 	return nodes, obstacle{}
 }
 
-// probeAll returns the marks of the copies in reach. Once those suffice it waits only briefly for the rest, since the
-// usual reason for opening a volume is that a node has died.
+// probeAll returns the marks of the copies in reach. Once those suffice it waits only briefly for the rest, and not
+// at all for a node that is given up, which is the usual reason for opening a volume.
 func (e *Engine) probeAll(ctx context.Context, r record.Record) map[string]record.Marks {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -117,11 +117,16 @@ func (e *Engine) probeAll(ctx context.Context, r record.Record) map[string]recor
 	}
 	found := map[string]record.Marks{}
 	var grace <-chan time.Time
+	awaited := slices.DeleteFunc(slices.Clone(r.Nodes), e.cfg.GivenUp)
 	for range r.Nodes {
+		if grace != nil && len(awaited) == 0 {
+			break
+		}
 		select {
 		case <-grace:
 			return found
 		case a := <-answers:
+			awaited = slices.DeleteFunc(awaited, func(node string) bool { return node == a.node })
 			if a.err != nil {
 				e.copyFailed(a.node, a.err)
 				continue

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/checktest"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/volume/engine"
 	"github.com/atollhq/atoll/pkg/volume/peer"
 	"github.com/atollhq/atoll/pkg/volume/record"
@@ -56,6 +57,8 @@ type node struct {
 	paused atomic.Bool // as cut, but its timeouts do not run either
 	full   atomic.Bool
 	slow   atomic.Int64 // how long a flush takes, as a time.Duration
+
+	givenUp atomic.Bool // by the site
 }
 
 func (n *node) away() bool { return n.cut.Load() || n.paused.Load() }
@@ -256,6 +259,12 @@ func (s *site) dial(ctx context.Context, from, to *node) (net.Conn, error) {
 	return &cable{Conn: conn, from: from, to: to}, nil
 }
 
+// answers stands for the kernel of to, which goes on answering while its process is paused.
+func (s *site) answers(ctx context.Context, from, to *node) bool {
+	reachable := func() bool { return !from.cut.Load() && !to.cut.Load() }
+	return reachable() || (retry.Sleep(ctx, s.timeout/12) && reachable())
+}
+
 func (s *site) stored() record.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -343,7 +352,9 @@ func (s *site) start(name string) *owner {
 	ctx, cancel := context.WithCancel(s.ctx)
 	o := &owner{node: name, cancel: cancel, done: make(chan struct{}), Engine: engine.New(engine.Config{
 		Record: s.stored(), Node: name, Host: n.host, Timeout: s.timeout, Refill: s.refill, Log: s.log.With("owner", name),
-		Dial: func(ctx context.Context, to string) (net.Conn, error) { return s.dial(ctx, n, s.nodes[to]) },
+		Dial:    func(ctx context.Context, to string) (net.Conn, error) { return s.dial(ctx, n, s.nodes[to]) },
+		Answers: func(ctx context.Context, to string) bool { return s.answers(ctx, n, s.nodes[to]) },
+		GivenUp: func(node string) bool { return s.nodes[node].givenUp.Load() },
 		Swap: func(ctx context.Context, old, next record.Record) (record.Record, error) {
 			return s.swap(ctx, n, old, next)
 		},

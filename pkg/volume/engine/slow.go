@@ -2,13 +2,17 @@ package engine
 
 // A third copy that delays commits is taken out of the record and then dropped. In the other order, commits would stop
 // instead of being slow for as long as the datastore is out of reach, which the same node may be the cause of.
+// A slow copy is given time. One whose node is silent is not, but keeps its session if it answers before it has left.
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/volume/peer"
 )
 
@@ -22,6 +26,8 @@ const (
 	shortestRest = 4  // before a slow copy is tried again
 	longestRest  = 64 // every attempt with a copy that is still slow delays commits again
 )
+
+var errSilent = errors.New("the node does not answer")
 
 // delays counts the ticks for which flushes have waited for one copy alone.
 type delays struct {
@@ -51,37 +57,54 @@ func (e *Engine) awaitFlush(l *link, flush peer.Flushing, synced []*link, later 
 	}
 }
 
-// othersSuffice reports whether two copies remain without l.
+// watchSilence makes Run reconcile when the node of l falls silent or answers again, until stop is called.
+func (e *Engine) watchSilence(ctx context.Context, l *link) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		answers := func(ctx context.Context) bool { return e.cfg.Answers(ctx, l.node) }
+		l.WatchSilence(ctx, e.cfg.Timeout/ticksPerTimeout, answers, func() { loop.Wake(e.wake) })
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// othersSuffice reports whether two copies that answer remain without l.
 func othersSuffice(l *link, synced []*link) bool {
 	others := 0
 	for _, other := range synced {
-		if other != l && !other.ended() {
+		if other != l && !other.ended() && !other.Silent() {
 			others++
 		}
 	}
 	return others >= 2
 }
 
-// withoutSlow removes slow links for as long as two others remain. It is called with mu held.
-func withoutSlow(links []*link) []*link {
+// withoutDelaying removes slow and silent links for as long as two others remain. It is called with mu held.
+func withoutDelaying(links []*link) []*link {
 	for i := len(links) - 1; i >= 0; i-- {
-		if links[i].slow && othersSuffice(links[i], links) {
+		if l := links[i]; (l.slow || l.Silent()) && othersSuffice(l, links) {
 			links = slices.Delete(links, i, i+1)
 		}
 	}
 	return links
 }
 
-// dropSlow ends a slow link that the record can do without.
-func (e *Engine) dropSlow() {
+// dropDelaying ends a slow or silent link that the record can do without.
+func (e *Engine) dropDelaying() {
 	e.mu.Lock()
-	i := slices.IndexFunc(e.synced, func(l *link) bool {
-		return l.slow && !slices.Contains(e.waited, l) && othersSuffice(l, e.synced)
+	links := e.links
+	i := slices.IndexFunc(links, func(l *link) bool {
+		return (l.slow || l.Silent()) && !slices.Contains(e.waited, l) && othersSuffice(l, e.synced)
 	})
-	synced := e.synced
+	slow := i >= 0 && links[i].slow
 	e.mu.Unlock()
-	if i >= 0 {
-		e.drop(synced[i], fmt.Errorf("%w: it has delayed commits by %v", peer.ErrSlow, e.cfg.Timeout))
+	if slow {
+		e.drop(links[i], fmt.Errorf("%w: it has delayed commits by %v", peer.ErrSlow, e.cfg.Timeout))
+	} else if i >= 0 {
+		e.drop(links[i], errSilent)
 	}
 }
 

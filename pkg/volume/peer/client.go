@@ -10,7 +10,10 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 const (
@@ -72,7 +75,7 @@ func (r Remote) greet(ctx context.Context, epoch uint64) (*client, Welcome, erro
 	if err != nil {
 		return nil, Welcome{}, err
 	}
-	c := &client{conn: conn, r: bufio.NewReader(conn), timeout: r.Timeout}
+	c := &client{conn: conn, r: bufio.NewReader(conn), timeout: r.Timeout, sent: make(chan struct{}, 1)}
 	stop := context.AfterFunc(ctx, func() { hangUp(conn) })
 	w, err := c.greet(hello{Volume: r.Volume, Node: r.Node, Epoch: epoch, AliveMillis: r.Timeout.Milliseconds() / 4})
 	if !stop() {
@@ -100,6 +103,11 @@ type client struct {
 	sendMu sync.Mutex
 	w      *bufio.Writer
 	out    framer
+
+	// These are for WatchSilence.
+	sent    chan struct{} // woken when bytes go to the socket
+	sending atomic.Bool   // a sender may be waiting for the socket
+	frames  atomic.Uint64 // received
 
 	mu          sync.Mutex
 	first, last *call // waiting for replies, which come in order
@@ -162,6 +170,9 @@ func (c *client) send(h header, payload, out []byte) *call {
 	now := !h.silent || h.op == opDiscard
 	var err error
 	if now || headerSize+len(payload) > c.w.Available() {
+		c.sending.Store(true)
+		defer c.sending.Store(false)
+		loop.Wake(c.sent)
 		err = c.conn.SetWriteDeadline(time.Now().Add(patience * c.timeout))
 	}
 	if err == nil {
@@ -299,6 +310,7 @@ func (c *client) nextHeader() (h header, err error) {
 	if err != nil {
 		return h, err
 	}
+	c.frames.Add(1)
 	return c.in.read(c.r)
 }
 

@@ -18,6 +18,7 @@ type Session struct {
 
 	reason atomic.Pointer[error]
 	done   chan struct{}
+	silent atomic.Bool
 }
 
 // End ends the session with a reason, unless it has ended before. Waiting calls return.

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/network/lantcp"
 	"github.com/atollhq/atoll/pkg/network/peers/peercert"
 	"github.com/atollhq/atoll/pkg/volume/control"
 	"github.com/atollhq/atoll/pkg/volume/peer"
@@ -102,7 +103,7 @@ func (n *network) serve(ctx context.Context, host *peer.Host) {
 }
 
 func (n *network) listen(ctx context.Context, host *peer.Host, address string) error {
-	var config net.ListenConfig
+	config := net.ListenConfig{Control: lantcp.Control(0)}
 	config.SetMultipathTCP(false)
 	listener, err := config.Listen(ctx, "tcp", address)
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -127,14 +128,35 @@ func (n *network) setListenErr(err error) {
 	n.changed()
 }
 
-func (n *network) dial(ctx context.Context, node string) (net.Conn, error) {
+func (n *network) peer(node string) control.Peer {
 	n.mu.Lock()
-	address := n.peers[node].Address
-	n.mu.Unlock()
+	defer n.mu.Unlock()
+	return n.peers[node]
+}
+
+func (n *network) givenUp(node string) bool { return n.peer(node).GivenUp }
+
+func (n *network) answers(ctx context.Context, node string) bool {
+	address := n.peer(node).Address
+	return address != "" && lantcp.Answers(ctx, address)
+}
+
+// dial sets no timeout in the kernel, which would also end the connection to a copy that reads slowly.
+func (n *network) dial(ctx context.Context, node string) (net.Conn, error) {
+	address := n.peer(node).Address
 	if address == "" {
 		return nil, fmt.Errorf("the address of node %s is not known", node)
 	}
-	return (&tls.Dialer{Config: n.tlsConfig(node)}).DialContext(ctx, "tcp", address)
+	conn, err := lantcp.Dial(ctx, &net.Dialer{Control: lantcp.Control(0)}, address)
+	if err != nil {
+		return nil, err
+	}
+	secure := tls.Client(conn, n.tlsConfig(node))
+	if err := secure.HandshakeContext(ctx); err != nil {
+		_ = conn.Close() // the handshake's error says more
+		return nil, err
+	}
+	return secure, nil
 }
 
 // tlsConfig is for both ends of a connection. It accepts the given node, or any peer if node is empty.

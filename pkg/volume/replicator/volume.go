@@ -123,7 +123,7 @@ func (v *volume) startEngine(ctx context.Context) *running {
 	ctx, cancel := context.WithCancel(ctx)
 	e := &running{cancel: cancel, done: make(chan struct{}), Engine: engine.New(engine.Config{
 		Record: *v.record, Node: v.node, Host: v.host, Dial: v.network.dial, Swap: v.swaps.swap,
-		Changed: v.notify, Refill: v.refill, Log: v.replicator.log,
+		Answers: v.network.answers, GivenUp: v.network.givenUp, Changed: v.notify, Refill: v.refill, Log: v.replicator.log,
 	})}
 	go func() {
 		defer close(e.done)
