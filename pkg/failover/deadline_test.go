@@ -18,7 +18,7 @@ func TestTakeOutFollowsTheFence(t *testing.T) {
 			if _, out := x.node("b"); out {
 				t.Errorf("offset %s: out of service before the fence has ended", offset)
 			}
-			time.Sleep(50 * time.Millisecond)
+			time.Sleep(60 * time.Millisecond)
 			if _, out := x.node("b"); !out {
 				t.Errorf("offset %s: still in service after the fence", offset)
 			}

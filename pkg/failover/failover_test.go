@@ -21,6 +21,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/atollhq/atoll/pkg/failover"
+	"github.com/atollhq/atoll/pkg/failover/fitness"
 )
 
 // site is three nodes and the controller on the first.
@@ -38,6 +39,8 @@ type site struct {
 	leading bool
 	taken   string // address of a dead machine that another one has now
 }
+
+const s = time.Second
 
 var names = []string{"a", "b", "c"}
 
@@ -84,6 +87,9 @@ func start(t *testing.T) *site {
 			return false
 		},
 		Movable: func(string) ([]types.UID, error) { return []types.UID{"u"}, nil },
+		Silence: func(*corev1.Node) (time.Duration, bool) { return 0, false }, Steady: func() bool { return false },
+		Removed: func(*corev1.Node) bool { return false }, Guarded: func(string) bool { return false },
+		Standings: func() map[string]fitness.Standing { return nil },
 	}, slog.New(slog.DiscardHandler))
 	var wg sync.WaitGroup
 	factory.Start(ctx.Done())

@@ -17,15 +17,13 @@ import (
 	"github.com/atollhq/atoll/pkg/failover/podfreezer"
 )
 
-// FreezeAfter is what a node promises: without contact to the majority for so long, it freezes pods that may run elsewhere.
-const FreezeAfter = 12 * time.Second
-
 // KeepAnnotation with the value "keep" on a pod says that it goes on while its node is cut off, although it may run elsewhere, too.
 const KeepAnnotation = "atoll.dev/when-cut-off"
 
 const (
-	contactEvery = 2 * time.Second
-	thawAfter    = 5 * time.Second // of contact; longer than a write of the Controller takes that was decided before
+	contactEvery = time.Second
+	// clockSlack covers clocks that run at different rates.
+	clockSlack = 50 * time.Millisecond
 )
 
 // FenceConfig is what a Fence needs.
@@ -67,19 +65,24 @@ type Fence struct {
 	tightened chan struct{} // tells enforce of a shorter promise
 
 	mu sync.Mutex // also orders freezing and thawing
-	state
+	fenceState
 }
 
-// state is what the goroutines of a Fence share. Times are monotonic.
-type state struct {
-	last      time.Time     // the last question that was answered was sent then
-	since     time.Time     // answers have come without a break since then
-	obeyed    time.Duration // the promise that this node goes by
-	released  bool          // the promise is taken back: the group has said so, and so says the file
-	cutAt     time.Time     // zero once the pods have been resumed
-	lapses    int           // counts each time that the promise was found to have run out
-	leftovers bool          // frozen pods may remain, of an earlier process or killed ones
-	frozen    int
+// fenceState is what the goroutines of a Fence share. Times are monotonic.
+type fenceState struct {
+	contact time.Time // the last question that the datastore's leader has answered was sent then
+	beat    time.Time // likewise for heartbeats and a majority of the voters
+	steady  time.Time // since then no gap in the heartbeats has been long enough for a takeover
+
+	obeyed   time.Duration // the promise that this node goes by; 0 unless the Fence runs
+	released bool          // the promise is taken back: the group has said so, and so says the file
+
+	cutAt  time.Time // zero while the pods run
+	backAt time.Time // zero unless the leases are renewed again, and the pods still frozen
+	frozen int
+	// doubt is set while frozen pods may have successors, so that only the API can say which of them go on.
+	doubt  bool
+	doubts int // counts each new reason for it
 }
 
 // NewFence makes the component.
@@ -114,17 +117,17 @@ func (f *Fence) Run(ctx context.Context, ready func()) error {
 	}
 	_, err := os.Stat(f.cfg.Released)
 	f.mu.Lock()
-	f.state = state{last: time.Now(), obeyed: FreezeAfter, released: err == nil, leftovers: true}
+	f.fenceState = fenceState{contact: time.Now(), obeyed: patient.promise, released: err == nil, doubt: true}
 	f.mu.Unlock()
 	// Only this goroutine waits for the API, so that a slow request delays neither a question nor a freeze.
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	answered := make(chan struct{}, 1)
 	wg.Go(func() { f.ask(ctx, answered) })
-	wg.Go(func() { f.enforce(ctx) })
+	wg.Go(func() { f.watch(ctx) })
 	p := promiser{Fence: f}
 	for loop.WaitUntil(ctx, answered, nil) {
-		if err := errors.Join(f.resume(ctx), p.reconcile(ctx)); err != nil && ctx.Err() == nil {
+		if err := errors.Join(p.reconcile(ctx), f.resume(ctx)); err != nil && ctx.Err() == nil {
 			f.log.Debug("the promise and the paused pods of this node are as before", "err", err)
 		}
 	}
@@ -136,50 +139,53 @@ func (f *Fence) Run(ctx context.Context, ready func()) error {
 func (f *Fence) ask(ctx context.Context, answered chan struct{}) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for {
+	for range loop.NowAndEvery(ctx, contactEvery) {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, 2*contactEvery)
+			ctx, cancel := context.WithTimeout(ctx, 4*contactEvery)
 			defer cancel()
 			if sent := time.Now(); f.cfg.Contact(ctx) == nil {
-				f.noteAnswer(sent)
+				f.renew(&f.contact, sent)
 				loop.Wake(answered)
 			}
 		})
-		every := contactEvery
-		if f.quick() {
-			every = quickContactEvery
-		}
-		if !loop.WaitUntil(ctx, nil, time.After(every)) {
-			return
-		}
 	}
 }
 
-func (f *Fence) noteAnswer(sent time.Time) {
+// Renew is heartbeat.Config.Renew.
+func (f *Fence) Renew(sent time.Time) { f.renew(&f.beat, sent) }
+
+func (f *Fence) renew(lease *time.Time, sent time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.freezeIfDue() // after a stall of this process, the answer may overtake the timer
-	if f.since.IsZero() || time.Since(f.last) >= min(f.obeyed, f.longestGap()) {
-		f.since = time.Now()
+	if f.obeyed == 0 || !sent.After(*lease) {
+		return
 	}
-	if sent.After(f.last) {
-		f.last = sent
+	f.enforce() // after a stall of this process, the answer may overtake the timer
+	if lease == &f.beat && f.beatsBroken() {
+		f.steady = time.Now()
 	}
+	*lease = sent
+	f.enforce()
 }
 
-// longestGap is the time without an answer that still counts as unbroken contact.
-func (f *Fence) longestGap() time.Duration {
-	if f.quick() {
-		return quickFreezeAfter
-	}
-	return 3 * contactEvery
+// beatsBroken reports whether the voters may have missed this server's heartbeats for long enough to give it up.
+func (s *fenceState) beatsBroken() bool {
+	return time.Since(s.beat) >= quick.promise+quick.margin-clockSlack
 }
 
-// enforce keeps the promise, on a timer of its own.
-func (f *Fence) enforce(ctx context.Context) {
+// Steady reports whether the site wants quick failover, and this server's heartbeats have been answered for a minute.
+func (f *Fence) Steady() bool {
+	s := f.snapshot()
+	return f.cfg.Quick != nil && f.cfg.Quick() && s.isSteady()
+}
+
+func (s *fenceState) isSteady() bool { return !s.beatsBroken() && time.Since(s.steady) >= steadyAfter }
+
+// watch keeps the promise, on a timer of its own.
+func (f *Fence) watch(ctx context.Context) {
 	for {
 		f.mu.Lock()
-		left := f.freezeIfDue()
+		left := f.enforce()
 		f.mu.Unlock()
 		if left <= 0 {
 			left = time.Second // a pod may start meanwhile
@@ -190,22 +196,59 @@ func (f *Fence) enforce(ctx context.Context) {
 	}
 }
 
-// freezeIfDue returns how long the pods may still run without another answer. The caller holds mu.
-func (f *Fence) freezeIfDue() (left time.Duration) {
-	if left = f.obeyed - time.Since(f.last); left > 0 {
-		return left
+// enforce freezes the pods once a lease has run out. If it is renewed before anybody can have given the server up, they
+// go on at once. It returns how long they may run without a renewal. The caller holds mu.
+func (f *Fence) enforce() (left time.Duration) {
+	left = patient.promise - time.Since(f.contact)
+	doubt := left <= 0
+	if f.obeyed == quick.promise {
+		left, doubt = min(left, quick.promise-time.Since(f.beat)), doubt || f.beatsBroken()
 	}
+	if doubt {
+		f.doubt = true
+		f.doubts++
+	}
+	switch {
+	case left <= 0:
+		f.cutOff()
+	case f.cutAt.IsZero():
+	case !f.doubt:
+		frozen, err := f.cfg.Freezer.Frozen()
+		f.doubt = err != nil || f.thaw(frozen) != nil
+	case f.backAt.IsZero():
+		f.backAt = time.Now()
+	}
+	return left
+}
+
+func (f *Fence) cutOff() {
 	if !f.released {
 		f.freeze()
 	}
-	if f.lapses++; f.cutAt.IsZero() {
-		if f.cutAt = time.Now(); f.released {
-			f.log.Warn("this node has lost contact; its pods go on, because the others are no majority without it")
-		} else {
-			f.log.Warn("this node is cut off: pods that may run elsewhere are paused", "pods", f.frozen, "after", f.obeyed)
-		}
+	if f.backAt = (time.Time{}); !f.cutAt.IsZero() {
+		return
 	}
-	return left
+	if f.cutAt = time.Now(); f.released {
+		f.log.Warn("this node has lost contact; its pods go on, because the others are no majority without it")
+	} else {
+		f.log.Warn("this node is cut off: pods that may run elsewhere are paused", "pods", f.frozen, "after", f.obeyed)
+	}
+}
+
+// thaw lets pods go on. The caller holds mu.
+func (f *Fence) thaw(pods []types.UID) error {
+	for _, uid := range pods {
+		if err := f.cfg.Freezer.Thaw(uid); err != nil {
+			f.log.Warn("pod cannot go on", "uid", uid, "err", err)
+			return err
+		}
+		f.log.Info("pod goes on", "uid", uid)
+	}
+	if !f.cutAt.IsZero() {
+		f.log.Info("this node is in contact again", "paused", time.Since(f.cutAt).Round(time.Millisecond))
+	}
+	f.cutAt, f.backAt, f.frozen = time.Time{}, time.Time{}, 0
+	return nil
 }
 
 // freeze stops everything that may run elsewhere. The caller holds mu.

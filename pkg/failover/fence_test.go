@@ -182,11 +182,7 @@ func TestFence(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		set(false)
-		time.Sleep(3 * s)
-		if got := fr.String(); got != "[db queue]" {
-			t.Errorf("goes on at once: %s", got)
-		}
-		time.Sleep(7 * s)
+		time.Sleep(2 * s)
 		if got := fr.String(); got != "[queue]" || !slices.Contains(fr.killed, "queue") || slices.Contains(fr.killed, "db") {
 			t.Errorf("back: %s, killed %v", got, fr.killed)
 		}

@@ -16,15 +16,18 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
+	kubetesting "k8s.io/client-go/testing"
 
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/failover"
 	"github.com/atollhq/atoll/pkg/failover/fitness"
 	"github.com/atollhq/atoll/pkg/failover/fitness/unfit"
+	"github.com/atollhq/atoll/pkg/failover/heartbeat"
 )
 
 // faults is what is wrong with one machine of the model.
@@ -38,6 +41,7 @@ type faults struct {
 	replicatorGone   bool
 	deafToOrders     bool // neither atoll nor the replicator gets as far as carrying one out
 	off              bool
+	unplugged        bool // it runs on without its cable
 
 	replicatorStutters bool // it leaves every second question unanswered
 }
@@ -47,7 +51,8 @@ type machine struct {
 	name    string
 	faults  faults
 	freezer *freezer
-	monitor *fitness.Monitor // nil while atoll does not run
+	monitor *fitness.Monitor     // nil while atoll does not run
+	beats   *heartbeat.Heartbeat // likewise
 	stop    func()
 	heard   time.Time // by Raft
 	stopped string    // by the replicator
@@ -149,7 +154,7 @@ func (m *model) node(x *machine) *corev1.Node {
 }
 
 func (m *model) answers(x *machine) bool {
-	return locked(m, func() bool { return x.monitor != nil && !x.faults.atollFrozen && !x.faults.off })
+	return locked(m, func() bool { return x.monitor != nil && !x.faults.atollFrozen && !x.faults.off && !x.faults.unplugged })
 }
 
 // leader stands in for Raft and for the handover from an unfit leader.
@@ -176,8 +181,8 @@ func (m *model) exchange(ctx context.Context, topic string, from, to *machine) (
 	if a.off || b.off {
 		took = time.Hour
 	}
-	m.await(ctx, from, func(f faults) bool { return f.cutFrom == to.name })
-	m.await(ctx, to, func(f faults) bool { return f.cutFrom == from.name })
+	m.await(ctx, from, func(f faults) bool { return f.unplugged || f.cutFrom == to.name })
+	m.await(ctx, to, func(f faults) bool { return f.unplugged || f.cutFrom == from.name })
 	return retransmitted, retry.Sleep(ctx, took)
 }
 
@@ -280,6 +285,37 @@ func (m *model) newMonitor(x *machine, fence *failover.Fence) *fitness.Monitor {
 	})
 }
 
+func (m *model) newHeartbeat(x *machine, fence *failover.Fence) *heartbeat.Heartbeat {
+	return heartbeat.New(heartbeat.Config{
+		Self: x.name, Renew: fence.Renew,
+		Members: func() []heartbeat.Member {
+			return []heartbeat.Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}}
+		},
+		Send: func(ctx context.Context, voter string) (heartbeat.Answer, error) {
+			to := m.machine(voter)
+			_, ok := m.exchange(ctx, "heartbeat", x, to)
+			beats := locked(m, func() *heartbeat.Heartbeat { return to.beats })
+			if !ok || beats == nil {
+				return heartbeat.Answer{}, errors.New("no answer")
+			}
+			return beats.Hear(x.name)
+		},
+	})
+}
+
+// clientOf reaches the API only while the machine does.
+func (m *model) clientOf(x *machine) *fake.Clientset {
+	client := &fake.Clientset{}
+	client.AddReactor("*", "*", func(action kubetesting.Action) (bool, runtime.Object, error) {
+		if !m.answers(x) {
+			return true, nil, errors.New("no route to host")
+		}
+		object, err := m.client.Invokes(action, nil)
+		return true, object, err
+	})
+	return client
+}
+
 // start runs atoll on a machine. The process is ready after startup.
 func (m *model) start(x *machine, startup time.Duration) {
 	log := slog.New(slog.DiscardHandler)
@@ -288,7 +324,7 @@ func (m *model) start(x *machine, startup time.Duration) {
 	claims, volumes := core.PersistentVolumeClaims().Lister(), core.PersistentVolumes().Lister()
 	movable := failover.Movable(core.Pods().Lister(), claims, volumes)
 	fence := failover.NewFence(failover.FenceConfig{
-		Node: x.name, Client: m.client, Movable: movable, Freezer: x.freezer, Quick: func() bool { return true },
+		Node: x.name, Client: m.clientOf(x), Movable: movable, Freezer: x.freezer, Quick: func() bool { return true },
 		Contact: func(ctx context.Context) error {
 			leader := m.leader()
 			if leader == nil {
@@ -300,23 +336,26 @@ func (m *model) start(x *machine, startup time.Duration) {
 			return ctx.Err()
 		},
 	}, log)
-	monitor := m.newMonitor(x, fence)
+	monitor, beats := m.newMonitor(x, fence), m.newHeartbeat(x, fence)
 	controller := failover.New(failover.Config{
 		Client: m.client, Factory: factory, Steady: fence.Steady, Guarded: func(string) bool { return true },
 		Leading: func() bool { return m.leader() == x }, Quorum: func() bool { return true },
 		Heard: func(n *corev1.Node) (time.Duration, bool) {
 			return locked(m, func() time.Duration { return time.Since(m.machine(n.Name).heard) }), m.leader() == x
 		},
-		Answers: func(_ context.Context, addr netip.Addr) bool { return !m.faultsOf(m.machines[addr.As4()[3]-1]).off },
-		Fitness: &failover.Fitness{
-			Standings: monitor.Standings, Claims: claims, Volumes: volumes,
-			Needed: func(*corev1.Pod) bool { return true }, SoleCopies: func(string) []string { return nil },
+		Answers: func(_ context.Context, addr netip.Addr) bool {
+			f := m.faultsOf(m.machines[addr.As4()[3]-1])
+			return !f.off && !f.unplugged
 		},
+		Silence: func(n *corev1.Node) (time.Duration, bool) { return beats.Silence(n.Name) },
+		Removed: func(*corev1.Node) bool { return false }, Movable: movable,
+		Standings: monitor.Standings, Claims: claims, Volumes: volumes,
+		Needed: func(*corev1.Pod) bool { return true }, SoleCopies: func(string) []string { return nil },
 	}, log)
 	ctx, cancel := context.WithCancel(context.Background())
 	factory.Start(ctx.Done())
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context, func()) error{fence.Run, monitor.Run, controller.Run} {
+	for _, run := range []func(context.Context, func()) error{fence.Run, beats.Run, monitor.Run, controller.Run} {
 		wg.Go(func() { m.must(run(ctx, func() {})) })
 	}
 	wg.Go(func() {
@@ -326,7 +365,7 @@ func (m *model) start(x *machine, startup time.Duration) {
 	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	x.monitor = monitor
+	x.monitor, x.beats = monitor, beats
 	x.stop = func() {
 		cancel()
 		wg.Wait()
@@ -338,7 +377,7 @@ func (m *model) start(x *machine, startup time.Duration) {
 func (m *model) kill(x *machine) {
 	m.mu.Lock()
 	stop := x.stop
-	x.monitor, x.stop = nil, nil
+	x.monitor, x.beats, x.stop = nil, nil, nil
 	m.mu.Unlock()
 	if stop != nil {
 		stop()

@@ -1,139 +1,159 @@
 package failover
 
 import (
+	"context"
+	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/atollhq/atoll/internal/retry"
 )
 
-// observer remembers when it last heard of each node, by the monotonic clock. Wall clocks of other machines play no part.
+// paused is a gap between two rounds after which this process cannot have run, so that what it believes is old.
+const paused = 4 * time.Second
+
+// observer remembers what it has seen of each node, by the monotonic clock. Wall clocks of other machines play no part.
 type observer struct {
-	settings Settings
-	now      time.Time
-	steady   bool // see Config.Steady
-	nodes    map[string]*seen
+	now    time.Time
+	nodes  map[string]*seen
+	probes sync.WaitGroup
 }
 
 type seen struct {
 	leaseVersion string
 	leaseAt      time.Time
-	silentOnLAN  time.Time // zero: answers
-	contact      time.Duration
-	contactKnown bool
-	readySince   time.Time // zero: not ready
-	outs         []time.Time
-	aside        asideHistory
+	probe        *probe // nil unless the node is suspected
+
+	mark, order                         string
+	markAt, orderAt, asideAt, healthyAt time.Time // zero: it is not
+	away                                bool      // set aside or lost
+	spells                              []time.Time
 }
 
-func newObserver(s Settings) *observer { return &observer{settings: s, nodes: map[string]*seen{}} }
-
-// begin starts a round. When the last one is long ago, this process was stopped: events have queued up that it has not seen, so it
-// begins to count anew.
+// begin starts a round. After a pause, events have queued up that this process has not seen, so it counts anew.
 func (o *observer) begin(now time.Time, nodes []*corev1.Node) {
-	asleep := !o.now.IsZero() && now.Sub(o.now) > paused
-	o.now = now
-	present := map[string]bool{}
+	asleep := now.Sub(o.now) > paused
+	before := o.nodes
+	o.now, o.nodes = now, map[string]*seen{}
 	for _, n := range nodes {
-		present[n.Name] = true
-		s := o.nodes[n.Name]
-		if s == nil {
-			s = &seen{leaseAt: now}
-			o.nodes[n.Name] = s
+		o.nodes[n.Name] = before[n.Name]
+		if before[n.Name] == nil {
+			o.nodes[n.Name] = &seen{leaseAt: now}
 		}
-		if asleep {
-			s.leaseAt, s.silentOnLAN, s.readySince = now, time.Time{}, time.Time{}
-		}
-		s.contactKnown = false
-		if readiness(n) != "True" {
-			s.readySince = time.Time{}
-		} else if s.readySince.IsZero() {
-			s.readySince = now
-		}
-		s.outs = slices.DeleteFunc(s.outs, func(t time.Time) bool { return now.Sub(t) > relapseSpan })
 	}
-	for name := range o.nodes {
-		if !present[name] {
-			delete(o.nodes, name)
+	for name, s := range before {
+		if asleep || o.nodes[name] == nil {
+			s.endProbe()
+			s.leaseAt, s.healthyAt = now, time.Time{}
 		}
 	}
 }
 
-// lease notes the version of a node's Lease: a new one is a sign of life.
-func (o *observer) lease(node, version string) {
-	if s := o.nodes[node]; s != nil && s.leaseVersion != version {
+// leaseAge notes the version of a node's Lease. A new one is a sign of life.
+func (o *observer) leaseAge(name, version string) time.Duration {
+	s := o.nodes[name]
+	if s.leaseVersion != version {
 		s.leaseVersion, s.leaseAt = version, o.now
 	}
+	return o.now.Sub(s.leaseAt)
 }
 
-func (o *observer) contact(node string, ago time.Duration) {
-	if s := o.nodes[node]; s != nil {
-		s.contact, s.contactKnown = ago, true
+func (o *observer) history(n node) history {
+	s := o.nodes[n.name]
+	if away := n.aside || n.out; away != s.away {
+		s.away, s.healthyAt = away, time.Time{}
+		if away { // only now, so that a long spell keeps its count
+			s.spells = append(slices.DeleteFunc(s.spells, func(t time.Time) bool { return o.now.Sub(t) > relapseSpan }), o.now)
+		}
+	}
+	if text := n.mark.Encode(); text != s.mark {
+		s.mark, s.markAt = text, o.now
+	}
+	if n.mark.Order.ID != s.order {
+		s.order, s.orderAt = n.mark.Order.ID, o.now
+	}
+	lasted := func(holds bool, since *time.Time) time.Duration {
+		switch {
+		case !holds:
+			*since = time.Time{}
+			return 0
+		case since.IsZero():
+			*since = o.now
+		}
+		return o.now.Sub(*since)
+	}
+	return history{
+		asideFor: lasted(n.aside, &s.asideAt), healthyFor: lasted(n.healthy(), &s.healthyAt),
+		markAge: o.now.Sub(s.markAt), orderAge: o.now.Sub(s.orderAt), spells: len(s.spells),
 	}
 }
 
-// suspect tells whether a node should be asked on the LAN.
-func (o *observer) suspect(n *corev1.Node) bool {
-	s := o.nodes[n.Name]
-	return s != nil && (!s.silentOnLAN.IsZero() || // until it answers
-		o.now.Sub(s.leaseAt) > o.settings.LeaseSilence-o.settings.LANSilence || (s.contactKnown && s.contact >= missedContact) ||
-		o.quick(n) && s.contactKnown && s.contact >= quickSuspicion)
+// probe asks for one address on the LAN, beside the rounds, so that an answer counts the moment that it comes.
+type probe struct {
+	addr netip.Addr
+	stop context.CancelFunc
+
+	mu           sync.Mutex
+	since, until time.Time // of the questions without an answer
 }
 
-func (o *observer) quick(n *corev1.Node) bool {
-	return o.steady && n.Annotations[PromiseAnnotation] == quickFreezeAfter.String()
+// lanSilence returns how long a node's address has not answered. A suspect is asked until it answers and is cleared.
+func (o *observer) lanSilence(ctx context.Context, name string, addr netip.Addr, suspect bool, answers answerFunc) time.Duration {
+	s := o.nodes[name]
+	if s.probe != nil && (s.probe.addr != addr || (!suspect && s.probe.silence() == 0)) {
+		s.endProbe()
+	}
+	if s.probe == nil {
+		if !suspect || !addr.IsValid() { // a node that cannot be asked is never silent
+			return 0
+		}
+		ctx, stop := context.WithCancel(ctx)
+		p := &probe{addr: addr, stop: stop}
+		s.probe = p
+		o.probes.Go(func() { p.run(ctx, answers) })
+	}
+	return s.probe.silence()
 }
 
-// silentFor is how long no renewal of a node's Lease was seen.
-func (o *observer) silentFor(n *corev1.Node) time.Duration { return o.now.Sub(o.nodes[n.Name].leaseAt) }
-
-// answered notes whether a node answered on the LAN.
-func (o *observer) answered(node string, yes bool, now time.Time) {
-	s := o.nodes[node]
-	switch {
-	case s == nil:
-	case yes:
-		s.silentOnLAN = time.Time{}
-	case s.silentOnLAN.IsZero():
-		s.silentOnLAN = now
+func (s *seen) endProbe() {
+	if s.probe != nil {
+		s.probe.stop()
+		s.probe = nil
 	}
 }
 
-func (o *observer) tookOut(node string, now time.Time) {
-	if s := o.nodes[node]; s != nil {
-		s.outs = append(s.outs, now)
+func (p *probe) run(ctx context.Context, answers answerFunc) {
+	for started := time.Now(); ; {
+		asked := time.Now()
+		yes := answers(ctx, p.addr)
+		p.mu.Lock()
+		switch {
+		case yes:
+			p.since = time.Time{}
+		case p.since.IsZero():
+			p.since = asked
+		}
+		p.until = time.Now()
+		p.mu.Unlock()
+		// The questions are broadcasts, and a node may be dead for days.
+		every := time.Second
+		if time.Since(started) < quick.promise+patient.margin {
+			every = 100 * time.Millisecond
+		}
+		if !retry.Sleep(ctx, max(0, every-time.Since(asked))) {
+			return
+		}
 	}
 }
 
-// view is what Decide looks at.
-func (o *observer) view(nodes []*corev1.Node) []Node {
-	var out []Node
-	for _, n := range nodes {
-		s := o.nodes[n.Name]
-		v := Node{Name: n.Name, Ready: readiness(n), Lease: o.now.Sub(s.leaseAt), Contact: s.contact, ContactKnown: s.contactKnown, Relapses: len(s.outs)}
-		if !s.silentOnLAN.IsZero() {
-			v.LAN = max(o.now.Sub(s.silentOnLAN), 1)
-		}
-		if !s.readySince.IsZero() {
-			v.ReadyFor = o.now.Sub(s.readySince)
-		}
-		for _, t := range n.Spec.Taints {
-			v.Out = v.Out || isOurs(t)
-			v.OutOther = v.OutOther || (t.Key == corev1.TaintNodeOutOfService && t.Value != taintValue)
-		}
-		if promise, err := time.ParseDuration(n.Annotations[PromiseAnnotation]); err == nil && promise > 0 {
-			v.Promise, v.Quick = promise, o.quick(n)
-		}
-		out = append(out, v)
+func (p *probe) silence() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.since.IsZero() {
+		return 0
 	}
-	return out
-}
-
-func readiness(n *corev1.Node) string {
-	for _, c := range n.Status.Conditions {
-		if c.Type == corev1.NodeReady {
-			return string(c.Status)
-		}
-	}
-	return "Unknown"
+	return max(p.until.Sub(p.since), 1)
 }

@@ -4,13 +4,16 @@ import (
 	"context"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"github.com/atollhq/atoll/pkg/failover/fitness"
+	"github.com/atollhq/atoll/pkg/failover/podfreezer"
 )
 
-// resumeWithin is how long a node that is in contact again may take to thaw its pods.
-const resumeWithin = thawAfter + 5*time.Second
+const (
+	// contactWithin outlasts an election.
+	contactWithin = 4 * time.Second
+	// resumeWithin is how long a node that is in contact again may take to thaw its pods.
+	resumeWithin = 10 * time.Second
+)
 
 // Stop carries out the leader's order on this node, and reports whether it has. The pods are killed, so that their
 // clients reconnect at once, and stay frozen until the Node no longer has the order.
@@ -20,32 +23,29 @@ func (f *Fence) Stop(order fitness.Order) bool {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lapses++ // a thaw that is under way rests on a Node from before the order
-	f.leftovers = true
-	for _, uid := range order.Pods {
-		if f.cfg.Freezer.Freeze(types.UID(uid)) != nil {
-			return false
-		}
-		_ = f.cfg.Freezer.Kill(types.UID(uid)) // a pod that survives is still frozen
-	}
-	return true
+	f.doubt = true
+	f.doubts++ // a thaw that is under way rests on a Node from before the order
+	return podfreezer.Stop(f.cfg.Freezer, order.Pods) == nil
 }
 
-// Check makes the node's frozen pods count against its fitness. The leader then moves them, whatever has frozen them.
+// Check makes a server unfit that has lost the datastore's leader, or whose pods stay frozen for whatever reason.
 func (f *Fence) Check() *fitness.Check {
 	cutOff := fitness.Trouble{
 		Cause: "it cannot reach the datastore's leader", Symptom: true,
 		Remedy: "check its cable, the switch, and any firewall between the servers",
 	}
 	work := func(context.Context) fitness.Trouble {
-		s := f.snapshot()
-		resuming := time.Since(s.last) < s.obeyed && time.Since(s.since) < resumeWithin
-		if s.cutAt.IsZero() || resuming {
-			return fitness.Trouble{}
+		s, trouble := f.snapshot(), cutOff
+		switch {
+		case s.obeyed == 0:
+		case time.Since(s.contact) >= contactWithin:
+			trouble.Delay = time.Since(s.contact)
+			return trouble
+		case !s.cutAt.IsZero() && (s.backAt.IsZero() || time.Since(s.backAt) >= resumeWithin):
+			trouble.Delay = time.Since(s.cutAt)
+			return trouble
 		}
-		trouble := cutOff
-		trouble.Delay = time.Since(s.cutAt)
-		return trouble
+		return fitness.Trouble{}
 	}
-	return &fitness.Check{Work: work, Late: cutOff, Within: contactEvery}
+	return &fitness.Check{Work: work, Late: cutOff, Within: 2 * time.Second}
 }

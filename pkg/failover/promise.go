@@ -29,17 +29,17 @@ func (p *promiser) reconcile(ctx context.Context) error {
 	case p.cfg.Alone != nil && p.cfg.Released != "" && p.cfg.Alone():
 		return p.release(ctx)
 	case p.Steady():
-		return p.promise(ctx, quickFreezeAfter)
+		return p.promise(ctx, quick.promise)
 	}
-	return p.promise(ctx, FreezeAfter)
+	return p.promise(ctx, patient.promise)
 }
 
 // relax publishes the long promise before a stop, since the next process starts with that one.
 func (p *promiser) relax(ctx context.Context) {
-	if s := p.snapshot(); s.released || s.obeyed == FreezeAfter || !s.cutAt.IsZero() {
+	if s := p.snapshot(); s.released || s.obeyed == patient.promise || !s.cutAt.IsZero() {
 		return
 	}
-	if err := p.promise(ctx, FreezeAfter); err != nil {
+	if err := p.promise(ctx, patient.promise); err != nil {
 		p.log.Warn("the node stops with its short failover time in force", "err", err)
 	}
 }
@@ -76,13 +76,14 @@ func (p *promiser) release(ctx context.Context) error {
 	if err := atomicfile.Write(p.cfg.Released, []byte("what runs here stays here\n"), 0o600); err != nil {
 		return err
 	}
-	p.obey(FreezeAfter, true)
+	p.obey(patient.promise, true)
 	return nil
 }
 
 func (p *promiser) obey(after time.Duration, released bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.enforce() // what has run out under the former promise stays in doubt
 	p.obeyed, p.released = after, released
 	loop.Wake(p.tightened)
 }
@@ -110,8 +111,8 @@ func (f *Fence) annotate(ctx context.Context, key string, value *string) (*corev
 	return f.cfg.Client.CoreV1().Nodes().Patch(ctx, f.cfg.Node, types.MergePatchType, data, metav1.PatchOptions{})
 }
 
-func (f *Fence) snapshot() state {
+func (f *Fence) snapshot() fenceState {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.state
+	return f.fenceState
 }

@@ -20,14 +20,16 @@ import (
 	kubetesting "k8s.io/client-go/testing"
 
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/failover"
+	"github.com/atollhq/atoll/pkg/failover/fitness/unfit"
 )
 
 func TestQuickFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := fake.NewClientset(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a"}},
 			&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "db", Namespace: "shop", UID: "db"}, Spec: corev1.PodSpec{NodeName: "a"}})
-		var cut, refuse, patient atomic.Bool
+		var cut, leaderless, refuse, patient atomic.Bool
 		client.PrependReactor("patch", "nodes", func(kubetesting.Action) (bool, runtime.Object, error) {
 			return refuse.Load(), nil, errors.New("refused")
 		})
@@ -36,7 +38,7 @@ func TestQuickFence(t *testing.T) {
 			Node: "a", Client: client, Freezer: fr, Movable: func(string) ([]types.UID, error) { return []types.UID{"db"}, nil },
 			Quick: func() bool { return !patient.Load() },
 			Contact: func(ctx context.Context) error {
-				if cut.Load() {
+				if cut.Load() || leaderless.Load() {
 					<-ctx.Done()
 				}
 				return ctx.Err()
@@ -47,6 +49,13 @@ func TestQuickFence(t *testing.T) {
 		defer running.Wait()
 		defer stop()
 		running.Go(func() { _ = fence.Run(ctx, func() {}) })
+		running.Go(func() {
+			for range loop.Every(ctx, 200*time.Millisecond) {
+				if !cut.Load() {
+					fence.Renew(time.Now())
+				}
+			}
+		})
 		node := func() *corev1.Node {
 			n, err := client.CoreV1().Nodes().Get(t.Context(), "a", metav1.GetOptions{})
 			if err != nil {
@@ -69,61 +78,78 @@ func TestQuickFence(t *testing.T) {
 			}
 		}
 		want("the first minute", 59*s+time.Millisecond, "12s", "[]")
-		want("steady contact", 2*s, "4s", "[]")
+		want("steady contact", 2*s, "2s", "[]")
+		leaderless.Store(true)
+		want("a long election", 10*s, "2s", "[]")
+		leaderless.Store(false)
+		want("after the election", 5*s, "2s", "[]")
+		refuse.Store(true)
 		cut.Store(true)
-		want("an election", 2*s, "4s", "[]")
+		want("a short cut", 3*s, "2s", "[db]")
 		cut.Store(false)
-		want("after the election", 5*s, "4s", "[]")
+		want("nobody can have taken over, so the thaw needs no write", 200*time.Millisecond, "2s", "[]")
+		refuse.Store(false)
 		cut.Store(true)
-		want("a cut", 4*s, "4s", "[db]")
+		want("a cut", 4*s, "2s", "[db]")
 		cut.Store(false)
 		want("a needless freeze ends with the first answer", s, "12s", "[]")
-		want("steady again", 61*s, "4s", "[]")
+		want("steady again", 61*s, "2s", "[]")
 
 		refuse.Store(true)
 		patient.Store(true)
-		want("the long promise is not published", 10*s, "4s", "[]")
+		want("the long promise is not published", 10*s, "2s", "[]")
 		cut.Store(true)
-		want("so the short one is obeyed", 4*s, "4s", "[db]")
+		want("so the short one is obeyed", 4*s, "2s", "[db]")
 		patient.Store(false)
 		cut.Store(false)
-		want("no thaw without a write to the Node", 10*s, "4s", "[db]")
+		want("no thaw without a write to the Node", 10*s, "2s", "[db]")
 		taint(corev1.Taint{Key: corev1.TaintNodeOutOfService})
 		refuse.Store(false)
 		want("no thaw while the pods are being removed", 10*s, "12s", "[db]")
 		taint()
-		want("back in service", 61*s, "4s", "[]")
+		want("back in service", 61*s, "2s", "[]")
 		stop()
 		want("an orderly stop", s, "12s", "[]")
 	})
 }
 
-func TestWhenAShortPromiseEnds(t *testing.T) {
-	for _, row := range []struct {
-		name                    string
-		quick, guarded, answers bool
-		out                     time.Duration
-	}{
-		{"replicated volumes only", true, true, false, 5500 * time.Millisecond},
-		{"other storage", true, false, false, 10 * s},
-		{"quorum has just returned", false, false, false, 18 * s},
-		{"the machine answers", true, true, true, time.Minute},
-	} {
-		node := failover.Node{Name: "c", Ready: "True", Promise: 4 * s, ContactKnown: true, Quick: row.quick, Guarded: row.guarded}
-		for ; node.Contact < time.Minute; node.Contact += 100 * time.Millisecond {
-			if node.Lease = node.Contact; !row.answers {
-				node.LAN = max(0, node.Contact-2*s)
+// The model fails the test whenever the database could answer on two machines.
+func TestACableIsOut(t *testing.T) {
+	for _, milliseconds := range []time.Duration{1500, 2200, 3000, 3200, 3300, 3400, 3500, 3700, 6000} {
+		length := milliseconds * time.Millisecond
+		synctest.Test(t, func(t *testing.T) {
+			m := newModel(t, uint64(length))
+			time.Sleep(m.around("phase", s))
+			x := m.database()
+			m.set(x, faults{unplugged: true})
+			time.Sleep(length)
+			m.set(x, faults{})
+			time.Sleep(3 * s)
+			if moved := m.database() != x; (moved && length <= 3*s) || (!moved && length >= 4*s) {
+				t.Errorf("after a cut of %s, the database has moved: %t", length, moved)
 			}
-			d := failover.DefaultSettings().Decide(failover.Site{Leading: true, Quorum: true}, []failover.Node{{Name: "a"}, {Name: "b"}, node})
-			if len(d.Actions) > 0 {
-				if node.Ready = "Unknown"; d.Actions[0].Kind == failover.TakeOut {
-					break
-				}
+			if len(m.running()) != 1 || unfit.Silent(m.node(x)) {
+				t.Errorf("after a cut of %s, the database runs on %v, and the Node has %v", length, m.running(), m.node(x).Annotations)
 			}
-		}
-		if node.Contact != row.out {
-			t.Errorf("%s: out of service after %s, want %s", row.name, node.Contact, row.out)
-		}
+		})
+	}
+}
+
+func TestADeadServerLosesItsTrafficAndThenItsPods(t *testing.T) {
+	for name, victim := range map[string]func(*model) *machine{"a follower": (*model).database, "the leader": (*model).leader} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newModel(t, 1)
+			x := victim(m)
+			m.inflict(sickness{run: lasting(faults{off: true})}, x)
+			time.Sleep(1300 * time.Millisecond)
+			if !unfit.Silent(m.node(x)) || len(m.tainted()) > 0 {
+				t.Errorf("%s is not merely shunned: %+v", name, m.node(x))
+			}
+			time.Sleep(2400 * time.Millisecond)
+			if !slices.Equal(m.tainted(), []string{x.name}) {
+				t.Errorf("%s is still in service", name)
+			}
+		})
 	}
 }
 

@@ -21,11 +21,8 @@ const resumedAnnotation = "atoll.dev/resumed-at"
 // for their grace period.
 func (f *Fence) resume(ctx context.Context) error {
 	before := f.snapshot()
-	if before.cutAt.IsZero() && !before.leftovers {
-		return nil
-	}
-	// The leader of an earlier release reads the Node again before it writes, so only time rules its takeover out.
-	if !f.quick() && time.Since(before.since) < thawAfter {
+	// A leader may still hold evidence of the silence. It cannot use that on a Node which has the patient promise.
+	if !before.doubt || (before.obeyed == quick.promise && !before.isSteady()) {
 		return nil
 	}
 	frozen, err := f.cfg.Freezer.Frozen()
@@ -46,21 +43,14 @@ func (f *Fence) resume(ctx context.Context) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.freezeIfDue(); f.lapses != before.lapses {
+	if left := f.enforce(); left <= 0 || f.doubts != before.doubts {
 		return nil
 	}
-	for _, uid := range kept {
-		if err := f.cfg.Freezer.Thaw(uid); err != nil {
-			f.log.Warn("pod cannot go on", "uid", uid, "err", err)
-			return err
-		}
-		f.log.Info("pod goes on", "uid", uid)
-	}
-	if !f.cutAt.IsZero() {
-		f.log.Info("this node is in contact again", "paused", time.Since(f.cutAt).Round(time.Millisecond))
+	if err := f.thaw(kept); err != nil {
+		return err
 	}
 	// The kubelet may still start a container in a killed pod, so such a pod is watched until its cgroup is gone.
-	f.cutAt, f.frozen, f.leftovers = time.Time{}, 0, len(kept) < len(frozen)
+	f.doubt = len(kept) < len(frozen)
 	return nil
 }
 

@@ -76,6 +76,9 @@ func (b *Box) Transfers() *http.Client {
 	return &http.Client{Transport: transport, CheckRedirect: b.http.http.CheckRedirect}
 }
 
+// Caller returns the fingerprint of the box that has sent a request to a handler of Handle.
+func Caller(r *http.Request) string { return boxOf(r) }
+
 // PathOn is the URL of a path on the box with this fingerprint, wherever that box is.
 func PathOn(box, path string) string { return "https://" + box + path }
 

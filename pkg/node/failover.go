@@ -2,6 +2,7 @@ package node
 
 import (
 	"net/netip"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/failover"
 	"github.com/atollhq/atoll/pkg/failover/liveness"
+	"github.com/atollhq/atoll/pkg/formation/members"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/node/kubeargs"
 	"github.com/atollhq/atoll/pkg/status/health"
@@ -30,10 +32,12 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 		Node: n.cfg.NodeName, Client: n.asKubelet, Contact: site.store.Contact, Alone: w.Alone, Released: n.paths.FenceReleased,
 		Movable: movable, Freezer: failover.Cgroups{}, Quick: site.quickFailover,
 	}, n.log)
+	beats := liveness.NewHeartbeat(site.box, site.store, fence)
+	beating := g.Add(beats, run.Restartable())
 	site.fitness = liveness.NewFitness(liveness.FitnessConfig{
 		Node: n.cfg.NodeName, Address: n.addr, Store: site.store, Nodes: w.Nodes, Peers: site.box.Transfers(), Log: n.log,
 		DataDir: n.cfg.DataDir, VolumeDir: n.paths.Volumes, RuntimeSocket: ContainerdSocket, Fence: fence, Volumes: n.volumes,
-		Movable: movable,
+		Movable: movable, Heartbeat: beats,
 	})
 	n.fitness.Store(site.fitness)
 	n.trouble(site.fitness.Problems)
@@ -41,14 +45,15 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 	controller := failover.New(failover.Config{
 		Client: n.asController, Factory: n.informers, Leading: site.leads.Leads, Quorum: site.leads.Quorum, Heard: w.Heard, Answers: w.Answers,
 		Removed: w.Removed, Movable: movable, Steady: fence.Steady, Guarded: failover.Guarded(pods, claims, volumes),
-		Fitness: &failover.Fitness{
-			Standings: site.fitness.Standings, Claims: claims, Volumes: volumes, SoleCopies: n.volumes.SoleCopies,
-			Needed: func(pod *corev1.Pod) bool { return n.needed.Of(pod) == need.Needed },
+		Silence: func(node *corev1.Node) (time.Duration, bool) {
+			return beats.Silence(node.Annotations[members.BoxAnnotation])
 		},
+		Standings: site.fitness.Standings, Claims: claims, Volumes: volumes, SoleCopies: n.volumes.SoleCopies,
+		Needed: func(pod *corev1.Pod) bool { return n.needed.Of(pod) == need.Needed },
 	}, n.log)
 	n.trouble(controller.Problems, health.Fenced(fence.Problems))
 	g.Add(controller, run.Needs(api), run.Restartable())
-	g.Add(fence, run.Restartable())
+	g.Add(fence, run.Needs(beating), run.Restartable()) // which thus goes on until the fence has given up its quick promise
 }
 
 // addFailoverMode is ready when the site's default is known, which a new site records before its first object.

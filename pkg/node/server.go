@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/failover/fitness"
+	"github.com/atollhq/atoll/pkg/failover/heartbeat"
 	"github.com/atollhq/atoll/pkg/failover/liveness"
 	"github.com/atollhq/atoll/pkg/formation"
 	"github.com/atollhq/atoll/pkg/formation/members"
@@ -91,6 +92,7 @@ func (n *Node) RunServer(ctx context.Context) error {
 	n.peers.Handle("GET "+verdict.PeerPath, peers.LANMembers, &n.verdict)
 	// For all nodes, because telling a member from an agent needs the datastore, whose disk may hang.
 	n.peers.Handle("GET "+fitness.Path, peers.LANNodes, liveness.Reports(n.fitness.Load))
+	n.peers.Handle("GET "+heartbeat.Path, peers.LANNodes, liveness.Heartbeats(n.fitness.Load))
 	n.serveBackupPeers()
 	n.addStaffPage(site, mux)
 	if err := n.addSessions(ctx, site.box); err != nil {

@@ -54,13 +54,13 @@ func TestShopFence(t *testing.T) {
 	s.work.commit("Prices", map[string]string{"apps/prices/app.yaml": "{}\n", "apps/prices/m.yaml": fmt.Sprintf(pricesApp, s.hub.address)})
 	s.release = s.work.push()
 	for _, seconds := range []time.Duration{1, 2, 3, 4, 5, 6, 8, 20} {
-		s.awaitPromises("4s")
+		s.awaitPromises("2s")
 		if moved := s.cutDatabaseOff(seconds * time.Second); (moved && seconds <= 3) || (!moved && seconds == 20) {
 			t.Errorf("after a cut of %d s, the database has moved: %t", seconds, moved)
 		}
 	}
 
-	s.awaitPromises("4s")
+	s.awaitPromises("2s")
 	db, began := s.databaseNode(s.nodes[0]), time.Now()
 	// Nothing freezes this instance, and only the volume's epoch keeps it from committing.
 	inside := s.sellBeside(db)
@@ -275,7 +275,7 @@ func TestShopKeepsItsDatabase(t *testing.T) {
 		name    string
 		disturb func()
 	}{{"saturated CPUs", s.saturateCPUs}, {"a restarted switch", s.restartSwitch}, {"a rolling upgrade", s.upgradeInTurn}} {
-		s.awaitPromises("4s")
+		s.awaitPromises("2s")
 		began := time.Now()
 		c.disturb()
 		s.awaitSelling()

@@ -36,15 +36,16 @@ const mostDoubts = 8
 
 // FitnessConfig is what a server's Fitness needs.
 type FitnessConfig struct {
-	Node    string
-	Address netip.Addr
-	Store   *datastore.Store
-	Nodes   corelisters.NodeLister
-	Peers   *http.Client // of its own, so that no transfer delays an answer
-	Fence   *failover.Fence
-	Volumes *controller.Controller
-	Movable func(node string) ([]types.UID, error)
-	Log     *slog.Logger
+	Node      string
+	Address   netip.Addr
+	Store     *datastore.Store
+	Nodes     corelisters.NodeLister
+	Peers     *http.Client // of its own, so that no transfer delays an answer
+	Fence     *failover.Fence
+	Heartbeat *Heartbeat // for Heartbeats
+	Volumes   *controller.Controller
+	Movable   func(node string) ([]types.UID, error)
+	Log       *slog.Logger
 
 	DataDir, VolumeDir, RuntimeSocket string
 }

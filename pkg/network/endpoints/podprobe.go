@@ -79,6 +79,6 @@ func (s stored) avoidFailingNodes(self string) {
 
 // fails is also true for a node that is Ready again and still out of service, since its link may be flapping.
 func fails(node *corev1.Node) bool {
-	return podprobe.Of(node).Failing() || unfit.Aside(node) ||
+	return podprobe.Of(node).Failing() || unfit.Aside(node) || unfit.Silent(node) ||
 		slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeOutOfService })
 }

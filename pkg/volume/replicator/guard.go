@@ -8,10 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/failover/fitness"
+	"github.com/atollhq/atoll/pkg/failover/podfreezer"
 	"github.com/atollhq/atoll/pkg/volume/control"
 )
 
@@ -81,12 +80,8 @@ func (g *guard) obey(order fitness.Order) string {
 	if order.ID == "" || order.ID == g.stopped || g.freezer.Usable() != nil {
 		return g.stopped
 	}
-	for _, uid := range order.Pods {
-		if g.freezer.Freeze(types.UID(uid)) != nil {
-			return g.stopped
-		}
-		_ = g.freezer.Kill(types.UID(uid)) // a pod that survives is still frozen
+	if podfreezer.Stop(g.freezer, order.Pods) == nil {
+		g.stopped = order.ID
 	}
-	g.stopped = order.ID
 	return g.stopped
 }

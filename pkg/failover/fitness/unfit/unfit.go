@@ -17,6 +17,12 @@ import (
 // Key names the taint and the annotation.
 const Key = "atoll.dev/unfit"
 
+// SilentKey names the annotation of a server that has not been heard for a second. Its value means nothing.
+const SilentKey = "atoll.dev/silent"
+
+// Silent reports whether a server has that annotation.
+func Silent(node *corev1.Node) bool { return node.Annotations[SilentKey] != "" }
+
 // Mark is the annotation's value. It crosses releases: add fields, and never change what one means.
 type Mark struct {
 	Cause  string `json:"cause"`

@@ -3,7 +3,6 @@ package failover
 import (
 	"log/slog"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -25,27 +24,15 @@ func TestAnInterruptedDeletionIsRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &Controller{cfg: Config{Client: client}, log: slog.New(slog.DiscardHandler), pods: corelisters.NewPodLister(cached)}
-	err = c.evacuate(t.Context(), "n1", unfit.Mark{Order: fitness.Order{ID: "1", Pods: []string{"db"}}}, true)
+	mark := unfit.Mark{Cause: "its disk hangs", Order: fitness.Order{ID: "1", Pods: []string{"db"}}}
+	node := &corev1.Node{Spec: corev1.NodeSpec{Taints: []corev1.Taint{unfit.Taint(), unfit.VacatedTaint()}}}
+	node.Annotations = map[string]string{unfit.Key: mark.Encode()}
+	err = c.do(t.Context(), task{}, node)
 	if err != nil {
 		t.Fatal(err)
 	}
 	left, err := client.CoreV1().Pods("shop").List(t.Context(), metav1.ListOptions{})
 	if err != nil || len(left.Items) > 0 {
 		t.Errorf("the pod is still there, or: %v", err)
-	}
-}
-
-func TestRelapsesAreForgottenAfterAnHour(t *testing.T) {
-	var history asideHistory
-	now := time.Now()
-	spell := func(after time.Duration) int {
-		now = now.Add(after)
-		history.note(now, &health{})
-		h := &health{aside: true}
-		history.note(now, h)
-		return h.relapses
-	}
-	if got := [...]int{spell(0), spell(time.Minute), spell(time.Minute), spell(61 * time.Minute)}; got != [...]int{1, 2, 3, 1} {
-		t.Errorf("the spells count as %v", got)
 	}
 }

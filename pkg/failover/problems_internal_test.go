@@ -1,7 +1,6 @@
 package failover
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -35,18 +34,5 @@ func TestDescribeDead(t *testing.T) {
 		if got := describeDead(node, row.pods); got != "node c is dead"+row.want {
 			t.Errorf("%s: %q", name, got)
 		}
-	}
-}
-
-func TestANodeThatIsBackIsNotCalledDead(t *testing.T) {
-	got := DefaultSettings().returned([]Node{
-		{Name: "back", Out: true, Ready: "True", Lease: time.Second},
-		{Name: "just fenced", Out: true, Ready: "True", Lease: 6 * time.Second, LAN: 3 * time.Second},
-		{Name: "dead", Out: true, Ready: "Unknown", Lease: time.Hour, LAN: time.Hour},
-		{Name: "starting", Out: true, Ready: "False", Lease: time.Second},
-		{Name: "in service", Ready: "True", Lease: time.Second},
-	})
-	if !slices.Equal(got, []string{"back"}) {
-		t.Errorf("these count as back: %v", got)
 	}
 }
