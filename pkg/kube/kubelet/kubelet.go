@@ -93,7 +93,7 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 	if err := recordEvents(ctx, deps, server); err != nil {
 		return fmt.Errorf("prepare: %w", err)
 	}
-	probeEarly(deps)
+	probeEarly(ctx, deps)
 	if k.cfg.Evictions != nil && deps.Recorder != nil {
 		err = k.cfg.Evictions.attach(ctx, deps)
 		if err != nil {

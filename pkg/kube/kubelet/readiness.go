@@ -1,6 +1,7 @@
 package kubelet
 
 import (
+	"context"
 	"fmt"
 	"regexp"
 	"slices"
@@ -15,43 +16,66 @@ import (
 	"k8s.io/klog/v2"
 	upstream "k8s.io/kubernetes/pkg/kubelet"
 	"k8s.io/kubernetes/pkg/kubelet/events"
+
+	"github.com/atollhq/atoll/internal/loop"
 )
 
 const (
 	// earlyProbesFor ends the extra probes of a pod that stays unready.
 	earlyProbesFor = time.Minute
+	// A pod is probed at each tick for its first seconds without readiness, and then once a second.
+	probeTick        = 100 * time.Millisecond
+	hurriedProbesFor = 5 * time.Second
 	// earlyProbesPerSecond bounds the cost for the whole node, since an exec probe starts several processes.
-	earlyProbesPerSecond = 6
+	earlyProbesPerSecond = 12
 	// sameFailureEvery is the default period of a probe.
 	sameFailureEvery = 10 * time.Second
 )
 
-// probeEarly repeats a failing readiness probe every second. After a failover, a database and then its clients would
-// each wait for their next period, while the shop is closed.
+// probeEarly repeats a failing readiness probe ahead of its period. After a failover, a database and then its clients
+// would each wait for their next period, while the shop is closed.
 //
-// The kubelet probes every unready container whenever it syncs the pod, and asks once a second which pods to sync.
-func probeEarly(deps *upstream.Dependencies) {
-	deps.Options = append(deps.Options, func(kl *upstream.Kubelet) { kl.AddPodSyncLoopHandler(newEarlyProbes()) })
+// The kubelet probes every unready container whenever it syncs the pod. A sync waits for a new listing of the pod.
+func probeEarly(ctx context.Context, deps *upstream.Dependencies) {
+	deps.Options = append(deps.Options, func(kl *upstream.Kubelet) {
+		go func() { // ends with ctx, as the kubelet's own goroutines do
+			probes := newEarlyProbes()
+			for range loop.Every(ctx, probeTick) {
+				due := probes.due(kl.GetPods())
+				kl.HandlePodSyncs(ctx, due)
+				for _, pod := range due {
+					kl.RequestPodRelist(klog.FromContext(ctx), pod.UID)
+				}
+			}
+		}()
+	})
 	if deps.Recorder != nil {
 		deps.Recorder = probeRecorder{deps.Recorder, cache.NewExpiring()}
 	}
 }
 
-type earlyProbes struct{ budget *rate.Limiter }
-
-func newEarlyProbes() earlyProbes {
-	return earlyProbes{rate.NewLimiter(earlyProbesPerSecond, earlyProbesPerSecond)}
+type earlyProbes struct {
+	budget *rate.Limiter
+	ticks  time.Duration
 }
 
-// ShouldSync is called for the pods in a map's order, so no pod always finds the budget spent.
-func (e earlyProbes) ShouldSync(pod *corev1.Pod) bool {
-	return awaitsReadiness(pod, time.Now()) && e.budget.Allow()
+func newEarlyProbes() *earlyProbes {
+	return &earlyProbes{budget: rate.NewLimiter(earlyProbesPerSecond, earlyProbesPerSecond/2)}
+}
+
+// due returns the pods to probe at this tick. They come in a map's order, so no pod always finds the budget spent.
+func (e *earlyProbes) due(pods []*corev1.Pod) []*corev1.Pod {
+	e.ticks += probeTick
+	return slices.DeleteFunc(pods, func(pod *corev1.Pod) bool {
+		waited, awaits := awaitsReadiness(pod, time.Now())
+		return !awaits || (waited >= hurriedProbesFor && e.ticks%time.Second != 0) || !e.budget.Allow()
+	})
 }
 
 // awaitsReadiness reports whether only readiness probes keep the pod unready, and have done so for a short time.
-func awaitsReadiness(pod *corev1.Pod, now time.Time) bool {
+func awaitsReadiness(pod *corev1.Pod, now time.Time) (waited time.Duration, awaits bool) {
 	if pod.DeletionTimestamp != nil {
-		return false
+		return 0, false
 	}
 	var since time.Time
 	for _, c := range pod.Status.Conditions {
@@ -67,21 +91,22 @@ func awaitsReadiness(pod *corev1.Pod, now time.Time) bool {
 		}
 		i := slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == status.Name })
 		if i < 0 || status.State.Running == nil || status.Started == nil || !*status.Started {
-			return false
+			return 0, false
 		}
 		probe := containers[i].ReadinessProbe
 		// With a threshold, the owner asks for a time of good answers, which more probes would shorten.
 		if probe == nil || probe.SuccessThreshold > 1 {
-			return false
+			return 0, false
 		}
 		first := status.State.Running.StartedAt.Add(time.Duration(probe.InitialDelaySeconds) * time.Second)
 		if first.After(since) {
 			since = first
 		}
-		due = due || probe.PeriodSeconds > 1
+		due = true
 		lasts = max(lasts, earlyProbesFor+startupAllowance(containers[i].StartupProbe))
 	}
-	return due && !now.Before(since) && now.Sub(since) < lasts
+	waited = now.Sub(since)
+	return waited, due && waited >= 0 && waited < lasts
 }
 
 // startupAllowance is the longest time that a startup probe may take. The status does not say when the probe has passed.

@@ -2,6 +2,7 @@ package kubelet
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -57,39 +58,40 @@ func TestWhichPodsAreProbedEarly(t *testing.T) {
 			p.Status.InitContainerStatuses, p.Status.ContainerStatuses = p.Status.ContainerStatuses[:1], p.Status.ContainerStatuses[1:]
 		}, true},
 		{"with a threshold", time.Second, func(p *corev1.Pod) { probe(p).SuccessThreshold = 3 }, false},
-		{"probed every second anyway", time.Second, func(p *corev1.Pod) { probe(p).PeriodSeconds = 1 }, false},
 	} {
 		pod := unreadyPod(now.Add(-row.age))
 		row.change(pod)
-		if got := awaitsReadiness(pod, now); got != row.want {
+		if _, got := awaitsReadiness(pod, now); got != row.want {
 			t.Errorf("%s: %v, want %v", row.name, got, row.want)
 		}
 	}
 }
 
-func TestEarlyProbesHaveABudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		probes := newEarlyProbes()
-		for range 3 {
-			synced := 0
-			for range 100 {
-				if probes.ShouldSync(unreadyPod(time.Now())) {
-					synced++
-				}
+func TestEarlyProbesSlowDownAndHaveABudget(t *testing.T) {
+	for _, row := range []struct {
+		pods int
+		age  time.Duration
+		want int
+	}{{1, 0, 20}, {1, 10 * time.Second, 2}, {100, 0, earlyProbesPerSecond * 5 / 2}} {
+		synctest.Test(t, func(t *testing.T) {
+			probes, synced := newEarlyProbes(), 0
+			for range 20 {
+				pods := slices.Repeat([]*corev1.Pod{unreadyPod(time.Now().Add(-row.age))}, row.pods)
+				synced += len(probes.due(pods))
+				time.Sleep(probeTick)
 			}
-			if synced != earlyProbesPerSecond {
-				t.Errorf("%d pods were synced in a second, want %d", synced, earlyProbesPerSecond)
+			if synced > row.want || synced < row.want*9/10 {
+				t.Errorf("%+v: %d probes in two seconds", row, synced)
 			}
-			time.Sleep(time.Second + time.Millisecond)
-		}
-	})
+		})
+	}
 }
 
 func TestEarlyProbesLeaveRoomForOtherWarnings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		written := record.NewFakeRecorder(1000)
 		deps := &upstream.Dependencies{Recorder: written}
-		probeEarly(deps)
+		probeEarly(t.Context(), deps)
 		fail := func(probe, output string) {
 			ref := &corev1.ObjectReference{UID: "pod", ResourceVersion: time.Now().String()}
 			deps.Recorder.WithLogger(klog.Background()).Eventf(ref, corev1.EventTypeWarning, "Unhealthy", "%s probe failed: %s", probe, output)

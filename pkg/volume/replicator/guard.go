@@ -23,8 +23,7 @@ const (
 // freezer is the part of podfreezer.Cgroups that the guard uses.
 type freezer interface {
 	Usable() error
-	Freeze(types.UID) error
-	Kill(types.UID) error
+	podfreezer.Stopper
 }
 
 // guard answers the other servers while atoll cannot: it reports whether the volumes work, and stops pods on the
