@@ -49,19 +49,19 @@ func crashing(down, startup time.Duration) func(context.Context, *model, *machin
 
 func sicknesses() []sickness {
 	return []sickness{
-		{"hung disk", "disk is slow", 18 * s, lasting(faults{flush: time.Hour})},
-		{"slow disk", "disk is slow", 20 * s, lasting(faults{flush: 1500 * time.Millisecond})},
-		{"full disk", "disk fails", 18 * s, lasting(faults{diskFails: true})},
-		{"frozen replicator", "replicator", 20 * s, lasting(faults{replicatorFrozen: true})},
-		{"hung disk that freezes atoll", "", 20 * s, lasting(faults{flush: time.Hour, atollFrozen: true})},
+		{"hung disk", "disk is slow", 13 * s, lasting(faults{flush: time.Hour})},
+		{"slow disk", "disk is slow", 14 * s, lasting(faults{flush: 1500 * time.Millisecond})},
+		{"full disk", "disk fails", 9 * s, lasting(faults{diskFails: true})},
+		{"frozen replicator", "replicator", 13 * s, lasting(faults{replicatorFrozen: true})},
+		{"hung disk that freezes atoll", "", 13 * s, lasting(faults{flush: time.Hour, atollFrozen: true})},
 		{"frozen atoll", "atoll does not answer", 200 * s, lasting(faults{atollFrozen: true})},
 		{"hung machine", "", 25 * s, lasting(faults{atollFrozen: true, replicatorFrozen: true})},
 		{"dead machine", "", 22 * s, lasting(faults{off: true})},
 		{"lossy link", "loses packets", 40 * s, lasting(faults{loss: 0.3})},
-		{"starved CPU", "CPU is starved", 18 * s, lasting(faults{cpu: time.Second})},
-		{"throttled CPU that leaves half of the answers in time", "CPU is starved", 22 * s, lasting(faults{cpu: 450 * time.Millisecond})},
-		{"CPU too starved to stop the pods", "CPU is starved", 36 * s, lasting(faults{cpu: time.Second, deafToOrders: true})},
-		{"read-only disk that ends atoll", "disk fails", 18 * s, func(ctx context.Context, m *model, x *machine) {
+		{"starved CPU", "CPU is starved", 15 * s, lasting(faults{cpu: time.Second})},
+		{"throttled CPU that leaves half of the answers in time", "CPU is starved", 18 * s, lasting(faults{cpu: 450 * time.Millisecond})},
+		{"CPU too starved to stop the pods", "CPU is starved", 25 * s, lasting(faults{cpu: time.Second, deafToOrders: true})},
+		{"read-only disk that ends atoll", "disk fails", 9 * s, func(ctx context.Context, m *model, x *machine) {
 			m.set(x, faults{diskFails: true})
 			m.shutDown(x)
 			<-ctx.Done()
@@ -78,7 +78,7 @@ func sicknesses() []sickness {
 		{"crash loop", "atoll does not answer", 30 * s, crashing(5*s, 3*s)},
 		{"crash loop with quick starts", "atoll does not answer", 25 * s, crashing(s, 3*s)},
 		{"machine of which only the replicator answers, at times", "", 40 * s, lasting(faults{atollFrozen: true, replicatorStutters: true})},
-		{"disk that stalls in fits", "disk is slow", 130 * s, func(ctx context.Context, m *model, x *machine) {
+		{"disk that stalls in fits", "disk is slow", 30 * s, func(ctx context.Context, m *model, x *machine) {
 			for ctx.Err() == nil {
 				m.set(x, faults{flush: time.Hour})
 				retry.Sleep(ctx, 9*s)

@@ -9,10 +9,17 @@ import (
 )
 
 const (
-	// checkEvery is a compromise: each check of a disk costs a flush.
-	checkEvery = 3 * time.Second
-	// recheckEvery applies during trouble, so that the trouble's end is known promptly.
-	recheckEvery = 500 * time.Millisecond
+	// SlowService is how long a process on the same machine may take to answer. A probe of a pod waits as long.
+	SlowService = time.Second
+
+	checkEvery = time.Second
+	// flushEvery is a compromise: each check of a disk wears it.
+	flushEvery = 2 * time.Second
+	// Until recheckFor after a trouble a check runs recheckTimes as often, so that the next fit is known promptly.
+	recheckTimes = 4
+	recheckFor   = 5 * time.Second
+	// longestUsual keeps one stall from passing for the usual time of the work.
+	longestUsual = 3 * time.Second
 )
 
 // Check is a piece of real work that a server repeats to prove that it can. The work may hang for good, so readers
@@ -23,12 +30,13 @@ type Check struct {
 	Late   Trouble
 	Within time.Duration
 
-	mu    sync.Mutex
-	began time.Time // zero unless the work is under way
-	done  chan struct{}
-	took  time.Duration
-	usual time.Duration // a moving average of took
-	last  Trouble
+	mu        sync.Mutex
+	began     time.Time // zero unless the work is under way
+	done      chan struct{}
+	took      time.Duration
+	usual     time.Duration // a moving average of took
+	last      Trouble
+	troubleAt time.Time // when the last run ended that failed or was slow
 }
 
 // Start begins the work, unless it is under way. The channel is closed when that run has ended.
@@ -47,7 +55,10 @@ func (c *Check) Start(ctx context.Context) <-chan struct{} {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.last, c.took, c.began = trouble, time.Since(c.began), time.Time{}
-		c.usual = (3*c.usual + min(c.took, checkEvery)) / 4
+		c.usual = (3*c.usual + min(c.took, longestUsual)) / 4
+		if trouble.Exists() || c.took > c.Within/2 { // the run may have met only the end of a fit
+			c.troubleAt = time.Now()
+		}
 	}()
 	return done
 }
@@ -68,16 +79,26 @@ func (c *Check) Result() (Trouble, time.Duration) {
 	return trouble, max(took, c.usual)
 }
 
+// wary reports whether a run has failed or been slow within recheckFor.
+func (c *Check) wary() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.troubleAt) < recheckFor
+}
+
 // repeat runs the work while wanted returns true, until ctx ends.
-func (c *Check) repeat(ctx context.Context, wanted func() bool) {
+func (c *Check) repeat(ctx context.Context, every time.Duration, wanted func() bool) {
 	for {
 		if wanted() {
+			before, _ := c.Result()
 			loop.Wait(ctx, c.Start(ctx))
+			if after, _ := c.Result(); after.Exists() && !before.Exists() { // a stall that is over must not count for another pause
+				loop.Wait(ctx, c.Start(ctx))
+			}
 		}
-		pause := checkEvery
-		trouble, _ := c.Result()
-		if trouble.Exists() {
-			pause = recheckEvery
+		pause := every
+		if c.wary() {
+			pause /= recheckTimes
 		}
 		if !loop.WaitUntil(ctx, nil, time.After(pause)) {
 			return

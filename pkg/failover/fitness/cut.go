@@ -43,8 +43,8 @@ func (v views) loserOfCut(servers []Server, statefulPods func(server string) int
 		switch {
 		case a.Aside || b.Aside:
 			a, b = firstIf(a.Aside, a, b)
-		case a.Leads || b.Leads: // the follower's fence decides sooner
-			continue
+		case a.Leads || b.Leads: // the follower lacks the datastore too
+			a, b = firstIf(b.Leads, a, b)
 		case a.Spare != b.Spare:
 			a, b = firstIf(a.Spare, a, b)
 		default:

@@ -29,6 +29,9 @@ type Trouble struct {
 // Exists reports whether t is not the zero value.
 func (t Trouble) Exists() bool { return t.Cause != "" }
 
+// Definite reports whether work has failed for a reason that is surely the server's own.
+func (t Trouble) Definite() bool { return t.Exists() && t.Delay == 0 && !t.Symptom }
+
 // Order tells a server to stop pods that will run elsewhere. An ID is never used twice.
 type Order struct {
 	ID   string   `json:"id"`
@@ -48,6 +51,8 @@ type Report struct {
 	Starting bool `json:"starting,omitempty"`
 	Stopping bool `json:"stopping,omitempty"`
 	Quorum   bool `json:"quorum,omitempty"` // the server knows a leader
+	// Recovered says that work has just been slow, perhaps between two questions. It asks for more of them.
+	Recovered bool `json:"recovered,omitempty"`
 	// Suspicion explains late answers, and counts against the server only together with them.
 	Suspicion Trouble           `json:"suspicion,omitzero"`
 	Records   map[string]Record `json:"records,omitempty"` // of the other servers
@@ -78,7 +83,7 @@ type Tally struct {
 	Excused time.Duration `json:"excused,omitempty"`
 	// Strained is the time with answers that were neither prompt nor late.
 	Strained time.Duration `json:"strained,omitempty"`
-	// Crashes counts the starts of atoll that no announced stop came before.
+	// Crashes counts the ends of atoll that no announced stop came before.
 	Crashes int `json:"crashes,omitempty"`
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/atollhq/atoll/pkg/failover/fitness"
 )
 
-// The comparison of servers is tested together with the decision, by the model in pkg/failover.
+// The model in pkg/failover tests the comparison of servers together with the decision.
 
 func TestDiskCheck(t *testing.T) {
 	broken := t.TempDir()

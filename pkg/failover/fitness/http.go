@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -29,7 +30,7 @@ func Fetch(ctx context.Context, client *http.Client, url string) (Answer, error)
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		conn = info.Conn
 		if info.Reused {
-			before = retransmissions(conn)
+			before = tcpInfo(conn).Total_retrans
 		}
 	}})
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -51,28 +52,29 @@ func Fetch(ctx context.Context, client *http.Client, url string) (Answer, error)
 		return Answer{}, fmt.Errorf("ask for a fitness report: %s", response.Status)
 	}
 	report, err := Decode[Report](response.Body)
-	return Answer{Report: report, Retransmitted: retransmissions(conn) > before}, err
+	info := tcpInfo(conn)
+	// A lost answer counts as a retransmission too, because it carries the acknowledgement of the question.
+	return Answer{Report: report, Retransmitted: info.Total_retrans > before, RoundTrip: time.Duration(info.Rtt) * time.Microsecond}, err
 }
 
-// retransmissions counts the segments that this end has sent again. A lost answer counts too, because it carries the
-// acknowledgement of the question.
-func retransmissions(conn net.Conn) (count uint32) {
+// tcpInfo returns what the kernel knows of a connection, or zeros.
+func tcpInfo(conn net.Conn) (info unix.TCPInfo) {
 	if secure, ok := conn.(*tls.Conn); ok {
 		conn = secure.NetConn()
 	}
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
-		return 0
+		return info
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
-		return 0
+		return info
 	}
-	_ = raw.Control(func(fd uintptr) { // a closed connection has no count
-		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+	_ = raw.Control(func(fd uintptr) { // a closed connection has no figures
+		got, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 		if err == nil {
-			count = info.Total_retrans
+			info = *got
 		}
 	})
-	return count
+	return info
 }

@@ -8,10 +8,13 @@ import (
 
 const (
 	// A server is unfit after recentLimit of recentWindow, or if its trouble comes in fits, after longLimit of longWindow.
+	// recentLimit lets a stall of eight seconds pass.
 	recentWindow = 20 * time.Second
-	recentLimit  = 10 * time.Second
+	recentLimit  = 8500 * time.Millisecond
 	longWindow   = 2 * time.Minute
 	longLimit    = 25 * time.Second
+	// definiteLimit is for a Definite trouble. It outlasts the time in which the same failure on a peer becomes known.
+	definiteLimit = 4 * time.Second
 	// So many crashes in longWindow are a crash loop, however quickly atoll is back: each refuses some requests.
 	crashLimit = 2
 
@@ -107,6 +110,11 @@ func (c comparison) worseAtWork(limit time.Duration) bool {
 	return c.troubled >= limit && c.troubled >= troubleFactor*max(c.peersHindered, c.peersUnusable)
 }
 
+// failsAlone is for a Definite trouble, which waiting does not cure.
+func (c comparison) failsAlone() bool {
+	return c.troubled >= definiteLimit && c.peersHindered == 0 && c.peersUnusable <= negligible
+}
+
 func (c comparison) worseAtAnswering(missed, limit time.Duration) bool {
 	// Peers that are merely strained already answer several times as fast, so they need a smaller lead.
 	return missed >= limit && missed >= lateFactor*c.peersUnusable && 2*missed >= 3*c.peersUnprompt
@@ -148,10 +156,10 @@ func (v views) judge(subject string, servers []Server) (s Standing) {
 		return s
 	}
 	missing := recent.worseAtAnswering(recent.missed, recentLimit)
-	repeatedly := long.late >= recentLimit // one absence adds only half of that
+	repeatedly := long.late >= recentLimit // one absence adds only absenceCap
 	// A witness forgets what it has seen when it crashes itself, so a crash loop on all servers blames none.
 	crashLoop := long.crashes >= crashLimit
-	s.Impaired = crashLoop || (missing && repeatedly) ||
+	s.Impaired = crashLoop || (missing && repeatedly) || (s.Trouble.Definite() && recent.failsAlone()) ||
 		recent.worseAtWork(recentLimit) || long.worseAtWork(longLimit) || long.worseAtAnswering(long.late, longLimit)
 	s.Unfit = s.Impaired || missing
 	s.Sound = s.Sound && !s.Unfit

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/atollhq/atoll/internal/loop"
@@ -13,11 +14,12 @@ import (
 
 const (
 	askEvery = time.Second
-	// askOftenEvery applies after a late answer: telling one lossy link from a lossy switch takes many samples.
+	// askOftenEvery applies while a server is in doubt: a fit must be timed, and telling one lossy link from a lossy
+	// switch takes many samples.
 	askOftenEvery = 250 * time.Millisecond
 	askTimeout    = 5 * time.Second
 	// overdue is the silence of atoll after which its replicator is asked instead.
-	overdue           = 2 * time.Second
+	overdue           = 1500 * time.Millisecond
 	replicatorTimeout = 3 * time.Second
 	// freshFor is how long another server's records are used.
 	freshFor = 5 * time.Second
@@ -82,14 +84,14 @@ func (m *Monitor) Run(ctx context.Context, ready func()) error {
 	ready()
 	m.refresh()
 	for _, check := range m.hardware {
-		wg.Go(func() { check.repeat(ctx, m.active) })
+		wg.Go(func() { check.repeat(ctx, flushEvery, m.active) })
 	}
 	for _, check := range m.cfg.Services {
-		wg.Go(func() { check.repeat(ctx, m.serving) })
+		wg.Go(func() { check.repeat(ctx, checkEvery, m.serving) })
 	}
 	wg.Go(func() { m.obey(ctx) })
 	watching := map[*peer]context.CancelFunc{}
-	for range loop.NowAndEvery(ctx, askEvery) {
+	for {
 		current := m.refresh()
 		for p, stop := range watching {
 			if current[p] == "" {
@@ -99,6 +101,7 @@ func (m *Monitor) Run(ctx context.Context, ready func()) error {
 		}
 		for p, name := range current {
 			if watching[p] != nil {
+				loop.Wake(p.wake)
 				continue
 			}
 			ctx, stop := context.WithCancel(ctx)
@@ -106,8 +109,25 @@ func (m *Monitor) Run(ctx context.Context, ready func()) error {
 			wg.Go(func() { m.watch(ctx, name, p) })
 			wg.Go(func() { m.watchReplicator(ctx, name, p) })
 		}
+		if !retry.Sleep(ctx, m.pace()) {
+			return nil
+		}
 	}
-	return nil
+}
+
+// pace returns the time between two questions to a peer, and between two looks at the orders. It is short towards all
+// peers while one server is in doubt, since each comparison needs the third server's view.
+func (m *Monitor) pace() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	for _, p := range m.peers {
+		saysSo := p.report.Recovered || p.report.Records[m.cfg.Self].Recent.undecided()
+		if (saysSo && now.Sub(p.reportedAt) < freshFor) || p.tally(now, recentWindow).undecided() {
+			return askOftenEvery
+		}
+	}
+	return askEvery
 }
 
 // refresh follows the membership and the orders, and returns the names of the peers to watch.
@@ -167,14 +187,19 @@ func (m *Monitor) watch(ctx context.Context, name string, p *peer) {
 		within, cancel := context.WithTimeout(ctx, askTimeout)
 		answer, err := m.cfg.Ask(within, name)
 		cancel()
-		if !retry.Sleep(ctx, max(0, m.note(p, answer, err)-time.Since(began))) {
+		m.note(p, answer, err)
+		pause := askEvery
+		if err == nil {
+			pause = m.pace()
+		}
+		if !retry.Sleep(ctx, max(0, pause-time.Since(began))) {
 			return
 		}
 	}
 }
 
-// note records the result of a question, and returns the time from that question to the next.
-func (m *Monitor) note(p *peer, answer Answer, err error) time.Duration {
+// note records the result of a question.
+func (m *Monitor) note(p *peer, answer Answer, err error) {
 	_, ownDelay := worst(m.hardware)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -182,19 +207,20 @@ func (m *Monitor) note(p *peer, answer Answer, err error) time.Duration {
 	if err != nil {
 		p.unsupported = p.unsupported || errors.Is(err, ErrUnsupported)
 		p.noteSilence()
-		return askEvery
+		if errors.Is(err, syscall.ECONNREFUSED) {
+			p.noteEnd(now)
+		}
+		return
 	}
 	p.noteAnswer(now, answer, ownDelay)
 	m.accept(answer.Orders[m.cfg.Self])
-	if p.tally(now, recentWindow).Late > 0 {
-		return askOftenEvery
-	}
-	return askEvery
 }
 
 // watchReplicator asks a peer's replicator while atoll is silent there, or has not confirmed an order.
 func (m *Monitor) watchReplicator(ctx context.Context, name string, p *peer) {
-	for range loop.Every(ctx, askEvery) {
+	var began time.Time
+	passedOn := ""
+	for loop.Wait(ctx, p.wake) {
 		m.mu.Lock()
 		order := m.server(name).Order
 		if !m.quorum || order.ID == p.stopped { // without quorum the order may have been withdrawn
@@ -202,10 +228,10 @@ func (m *Monitor) watchReplicator(ctx context.Context, name string, p *peer) {
 		}
 		wanted := !p.unsupported && (order.ID != "" || time.Since(p.reportedAt) > overdue)
 		m.mu.Unlock()
-		if !wanted {
+		if !wanted || (order.ID == passedOn && time.Since(began) < askEvery-askOftenEvery) {
 			continue
 		}
-		began := time.Now()
+		began, passedOn = time.Now(), order.ID
 		within, cancel := context.WithTimeout(ctx, replicatorTimeout)
 		statement, err := m.cfg.AskReplicator(within, name, order)
 		cancel()

@@ -6,13 +6,15 @@ import (
 )
 
 const (
-	// An answer is late after slowAnswer, or after promptAnswer if a packet was lost. Only the kernel's retransmissions
-	// tell a lossy link from a busy CPU, which may delay an answer by as much and harm nobody.
+	// An answer is late after slowAnswer, or after promptAnswer if the link has lost or delayed a packet. Only the kernel's
+	// figures tell a bad link from a busy CPU, which may delay an answer by as much and harm nobody.
 	promptAnswer = 125 * time.Millisecond
 	slowAnswer   = 500 * time.Millisecond
+	// slowLink exceeds the 40 ms by which a kernel may delay its acknowledgement.
+	slowLink = 100 * time.Millisecond
 	// slowerWork is how many times as long as the observer's own hardware a server's work must wait to count against it.
 	slowerWork = 4
-	// delayLasts is how long a reported delay counts without being reported again. A failure counts until it is denied.
+	// delayLasts is how long a reported delay counts before and after its report. A failure counts until it is denied.
 	delayLasts = 3 * time.Second
 	// failingFor is how long one missed proof makes a server count as failing.
 	failingFor = 2 * time.Second
@@ -23,7 +25,8 @@ const (
 // Answer is the result of asking a server.
 type Answer struct {
 	Report
-	Retransmitted bool // a packet of the exchange was sent again
+	Retransmitted bool          // a packet of the exchange was sent again
+	RoundTrip     time.Duration // between the kernels, smoothed
 }
 
 // peer is what this server knows of another. Its methods take the time, and do no I/O.
@@ -33,11 +36,14 @@ type peer struct {
 	excusedUntil  time.Time
 	unanswered    bool // the last question
 	unsupported   bool
+	ended         bool          // atoll has not been ready since its last process ended
+	wake          chan struct{} // for the goroutine that asks the replicator
 
 	report     Report
 	reportedAt time.Time
-	startingAt time.Time // of the last answer from a process that was starting
+	downAt     time.Time // when atoll was last known to have ended, or to be starting
 	lossAt     time.Time // of the last late answer with a retransmission
+	delayAt    time.Time // of the last late answer over a slow link
 	stopped    string
 	trouble    Trouble // the last one, which may be over
 	troubleAt  time.Time
@@ -46,7 +52,9 @@ type peer struct {
 }
 
 // newPeer excuses a first absence, because servers start at different times after a power cut.
-func newPeer(now time.Time) *peer { return &peer{excusedUntil: now.Add(RestartPatience)} }
+func newPeer(now time.Time) *peer {
+	return &peer{excusedUntil: now.Add(RestartPatience), wake: make(chan struct{}, 1)}
+}
 
 func (p *peer) absence(at time.Time) condition {
 	if at.Before(p.excusedUntil) {
@@ -71,6 +79,8 @@ func (p *peer) noteAnswer(now time.Time, a Answer, ownDelay time.Duration) {
 	switch {
 	case restarting, p.unanswered && took > promptAnswer: // the end of an absence is part of it
 		condition = p.absence(p.asking)
+	case took > promptAnswer && a.RoundTrip > slowLink: // a delay that begins also causes retransmissions
+		condition, p.delayAt = late, now
 	case took > promptAnswer && a.Retransmitted:
 		condition, p.lossAt = late, now
 	case took > slowAnswer:
@@ -80,10 +90,10 @@ func (p *peer) noteAnswer(now time.Time, a Answer, ownDelay time.Duration) {
 	}
 	p.answers.set(p.asking, condition)
 	if a.Starting {
-		p.noteStarting(now)
+		p.noteEnd(now)
 	}
 	if !restarting {
-		p.excusedUntil = time.Time{}
+		p.excusedUntil, p.ended = time.Time{}, false
 	}
 	p.asking, p.unanswered, p.unsupported, p.hungSince = time.Time{}, false, false, time.Time{}
 	p.report, p.reportedAt = a.Report, now
@@ -94,27 +104,28 @@ func (p *peer) noteAnswer(now time.Time, a Answer, ownDelay time.Duration) {
 	p.noteStatement(now, statement, ownDelay)
 }
 
-// noteStarting takes the first answer of a new process as proof of a crash, unless the restart is excused.
-func (p *peer) noteStarting(now time.Time) {
-	if !p.report.Starting && p.absence(now) == absent {
+// noteEnd takes a closed port, or the answer of a new process, as proof of a crash, unless the restart is excused.
+func (p *peer) noteEnd(now time.Time) {
+	if !p.ended && p.absence(now) == absent {
 		copy(p.crashes[1:], p.crashes[:])
 		p.crashes[0] = now
 	}
-	p.startingAt = now
+	p.ended, p.downAt = true, now
 }
 
 func (p *peer) noteStatement(now time.Time, s Statement, ownDelay time.Duration) {
 	if s.Stopped != "" {
 		p.stopped = s.Stopped
 	}
+	began := now.Add(-min(s.Trouble.Delay, delayLasts)) // the whole wait counts, or short fits would never add up
 	switch t := s.Trouble; {
 	case !t.Exists():
 		p.work.set(now, fine)
 		return
 	case t.Delay > 0 && t.Delay < slowerWork*ownDelay:
-		p.work.set(now, hindered)
+		p.work.set(began, hindered)
 	default:
-		p.work.set(now, troubled)
+		p.work.set(began, troubled)
 	}
 	// A slow disk is quick now and then, and its symptoms must not take its place as the cause.
 	if !s.Trouble.Symptom || p.trouble.Symptom || now.Sub(p.troubleAt) > delayLasts {
@@ -130,7 +141,7 @@ func (p *peer) noteHang(asked, now time.Time, ownDelay time.Duration) {
 		trouble = p.trouble
 	}
 	trouble.Delay = now.Sub(asked)
-	p.noteStatement(asked, Statement{Trouble: trouble}, ownDelay)
+	p.noteStatement(now, Statement{Trouble: trouble}, ownDelay)
 	p.troubleAt = now
 }
 
@@ -161,6 +172,12 @@ func (p *peer) tally(now time.Time, window time.Duration) (t Tally) {
 	return t
 }
 
+// undecided reports whether a tally shows a fault that has begun or ended within recentWindow.
+func (t Tally) undecided() bool {
+	worst := max(t.missed()+t.Strained, t.Hindered)
+	return worst > 0 && worst < recentWindow
+}
+
 func (p *peer) record(now time.Time) Record {
 	last := p.tally(now, failingFor)
 	r := Record{
@@ -181,11 +198,13 @@ func (p *peer) cause(now time.Time, recent Tally) Trouble {
 		return p.trouble
 	case p.report.Suspicion.Exists():
 		return p.report.Suspicion
-	case recent.Late >= negligible && now.Sub(p.lossAt) < recentWindow/2:
+	case recent.Late >= negligible && now.Sub(p.lossAt) < recentWindow/2 && now.Sub(p.delayAt) > failingFor:
 		return symptom("its network link loses packets", "replace its cable, and try another port of the switch")
+	case recent.Late >= negligible && now.Sub(p.delayAt) < recentWindow/2:
+		return symptom("its network link is slow", "check its speed with `ethtool`, and what else uses it; replace its cable, and try another port of the switch")
 	case recent.Hindered > recent.missed():
 		return p.trouble
-	case answering && recent.Absent+recent.Excused == 0 && now.Sub(p.startingAt) > recentWindow:
+	case answering && recent.Absent+recent.Excused == 0 && now.Sub(p.downAt) > recentWindow:
 		return symptom("it answers too slowly", "check its CPU load, temperature and memory, and then its link")
 	case !p.hungSince.IsZero():
 		return hangs()

@@ -2,6 +2,7 @@ package fitness
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/atollhq/atoll/internal/loop"
@@ -42,8 +43,7 @@ func worst(checks []*Check) (first Trouble, longest time.Duration) {
 	for _, check := range checks {
 		trouble, took := check.Result()
 		longest = max(longest, took)
-		failed := trouble.Exists() && trouble.Delay == 0 && !trouble.Symptom
-		worse := failed || trouble.Delay > explainedDelay*first.Delay
+		worse := trouble.Definite() || trouble.Delay > explainedDelay*first.Delay
 		if !first.Exists() || (worse && first.Delay > 0) {
 			first = trouble
 		}
@@ -69,6 +69,7 @@ func (m *Monitor) Trouble() Trouble {
 // Report returns the answer to a peer's question.
 func (m *Monitor) Report() Report {
 	r := Report{Statement: Statement{Trouble: m.Trouble()}, Suspicion: m.cfg.Suspicion(), Orders: map[string]Order{}}
+	r.Recovered = !r.Trouble.Exists() && slices.ContainsFunc(slices.Concat(m.hardware, m.cfg.Services), (*Check).wary)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r.Stopped, r.Quorum, r.Records = m.stopped, m.quorum, m.records(time.Now())

@@ -19,8 +19,9 @@ const (
 	troubled
 )
 
-// absenceCap is how much of one unbroken absence counts as late. It is half of recentLimit, so that it takes two.
-const absenceCap = recentLimit / 2
+// absenceCap is how much of one unbroken absence counts as late. It is below recentLimit, so that it takes two.
+// Other releases read the tallies, and rely on this value.
+const absenceCap = 5 * time.Second
 
 type change struct {
 	at time.Time

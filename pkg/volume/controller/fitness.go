@@ -10,7 +10,6 @@ import (
 	"net"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/atollhq/atoll/pkg/failover/fitness"
 	"github.com/atollhq/atoll/pkg/network/peers/peercert"
@@ -20,7 +19,7 @@ import (
 
 // Check proves that this server's replicator answers, and that its mounted volumes make progress.
 func (c *Controller) Check() *fitness.Check {
-	return &fitness.Check{Work: c.replicator.Examine, Within: 2 * time.Second, Late: fitness.Trouble{
+	return &fitness.Check{Work: c.replicator.Examine, Within: fitness.SlowService, Late: fitness.Trouble{
 		Cause: "its volume replicator hangs", Symptom: true,
 		Remedy: "check its disk and memory, and restart the machine",
 	}}
