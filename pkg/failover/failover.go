@@ -34,6 +34,8 @@ import (
 
 const (
 	roundEvery = 500 * time.Millisecond
+	// watchfulEvery applies while a server does worse than its peers, which may last.
+	watchfulEvery = 200 * time.Millisecond
 	// hurriedEvery applies while a server is on its way out, since the shop may be closed meanwhile.
 	hurriedEvery = 50 * time.Millisecond
 )
@@ -145,6 +147,9 @@ func (c *Controller) round(ctx context.Context, o *observer, leases coordination
 	}
 	if slices.ContainsFunc(nodes, node.onItsWayOut) || slices.ContainsFunc(tasks, func(t task) bool { return t.step.action != "" }) {
 		return hurriedEvery, errors.Join(errs...)
+	}
+	if s.leading && slices.ContainsFunc(nodes, func(n node) bool { return n.state() == serving && n.standing.Figures != "" }) {
+		return watchfulEvery, errors.Join(errs...)
 	}
 	return roundEvery, errors.Join(errs...)
 }

@@ -112,7 +112,7 @@ func runtimeCheck(socket string) *fitness.Check {
 		}
 		return fitness.Trouble{}
 	}
-	return &fitness.Check{Work: work, Late: trouble, Within: 3 * time.Second}
+	return &fitness.Check{Work: work, Late: trouble, Within: fitness.SlowService}
 }
 
 // servers implements fitness.Config.Servers.
@@ -197,9 +197,7 @@ func (f *Fitness) aside(server string) bool {
 
 // Unfit reports whether this server should leave the lead and the virtual IP to another.
 func (f *Fitness) Unfit() bool {
-	trouble := f.Trouble()
-	failed := trouble.Exists() && trouble.Delay == 0 && !trouble.Symptom
-	return failed || f.aside(f.cfg.Node) || f.Standings()[f.cfg.Node].Unfit
+	return f.Trouble().Definite() || f.aside(f.cfg.Node) || f.Standings()[f.cfg.Node].Unfit
 }
 
 // Sickness says what ails a server. A server that is dead has none.
