@@ -30,7 +30,7 @@ func (c *compiler) authService(auth *route.Auth) *authService {
 		return nil
 	}
 	spec, u := auth.External, c.upstream
-	return &authService{newBalancer([]route.Backend{spec.Service}, c.endpoint), sync.OnceValues(func() (http.RoundTripper, string) {
+	return &authService{newBalancer([]route.Backend{spec.Service}, c.backend), sync.OnceValues(func() (http.RoundTripper, string) {
 		if spec.ServerName == "" {
 			return u.transport(spec.Service.Protocol, false)
 		}

@@ -51,7 +51,7 @@ func TestWeights(t *testing.T) {
 		{Weight: 0, Endpoints: []netip.AddrPort{echo(t, "off")}},
 		{Weight: 2, Endpoints: []netip.AddrPort{echo(t, "canary")}},
 		{Weight: 1, Invalid: true},
-		{Weight: 1},
+		{Name: "empty", Weight: 1},
 	}}).dial()
 	counts := map[string]int{}
 	for range 200 {

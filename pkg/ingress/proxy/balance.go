@@ -25,22 +25,27 @@ type backend struct {
 	route.Backend
 	endpoints []*endpoint
 	turn      atomic.Uint32
+	service   *service // nil for an import
+}
+
+func newBackend(spec route.Backend, endpoint func(netip.AddrPort) *endpoint) *backend {
+	b := &backend{Backend: spec}
+	b.turn.Store(rand.Uint32())
+	for _, address := range spec.Endpoints {
+		b.endpoints = append(b.endpoints, endpoint(address))
+	}
+	return b
 }
 
 // The counters start at random, so that frequent table changes do not favour the first backend or endpoint.
-func newBalancer(specs []route.Backend, endpoint func(netip.AddrPort) *endpoint) *balancer {
+func newBalancer(specs []route.Backend, compile func(route.Backend) *backend) *balancer {
 	b := &balancer{}
 	b.position.Store(rand.Uint64())
 	for _, spec := range specs {
 		if spec.Weight == 0 {
 			continue
 		}
-		next := &backend{Backend: spec}
-		next.turn.Store(rand.Uint32())
-		for _, address := range spec.Endpoints {
-			next.endpoints = append(next.endpoints, endpoint(address))
-		}
-		b.backends = append(b.backends, next)
+		b.backends = append(b.backends, compile(spec))
 		b.totalWeight += uint64(spec.Weight)
 	}
 	return b
@@ -79,8 +84,8 @@ func (b *balancer) pinned(r *http.Request, affinity *route.Affinity) (*backend, 
 	return nil, nil
 }
 
-// next returns an endpoint that has not been tried, or nil. An endpoint that is down is the last resort, because it may
-// have recovered.
+// next returns an endpoint that has not been tried, or nil. An endpoint that lags or is down is the last resort,
+// because it may have recovered.
 func (b *backend) next(tried []*endpoint) *endpoint {
 	var lastResort *endpoint
 	n := uint32(len(b.endpoints))
@@ -89,12 +94,12 @@ func (b *backend) next(tried []*endpoint) *endpoint {
 		e := b.endpoints[(turn+i)%n]
 		switch {
 		case slices.Contains(tried, e):
-		case e.available():
+		case e.prompt():
 			if i > 0 {
 				b.turn.Add(i) // otherwise this endpoint would also get the whole share of those that were skipped
 			}
 			return e
-		case lastResort == nil:
+		case lastResort == nil, lastResort.down.Load() && !e.down.Load():
 			lastResort = e
 		}
 	}
@@ -107,11 +112,13 @@ const probeInterval = time.Second
 // endpoint is one address of a backend, with what the proxy has learned about its health. The pod of a dead node stays
 // in the EndpointSlices until the node's lease expires.
 type endpoint struct {
+	remote  netip.AddrPort
 	address string
 	id      string // the value of affinity cookies, which is the same on every node
 	probe   func() // tries to connect in the background, so that no request has to
 
 	down      atomic.Bool
+	lagging   atomic.Bool               // has left packets unanswered for lagAfter, which is too little to break an affinity
 	nextProbe atomic.Pointer[time.Time] // nil while a probe runs
 
 	timedOut atomic.Pointer[time.Time] // when an established connection last found the peer dead
@@ -119,14 +126,15 @@ type endpoint struct {
 
 func newEndpoint(address netip.AddrPort) *endpoint {
 	sum := sha256.Sum256([]byte(address.String()))
-	e := &endpoint{address: address.String(), id: hex.EncodeToString(sum[:8])}
+	e := &endpoint{remote: address, address: address.String(), id: hex.EncodeToString(sum[:8])}
 	e.nextProbe.Store(new(time.Time))
 	return e
 }
 
 // available reports whether the last connection attempt succeeded, and starts a probe if one is due.
 func (e *endpoint) available() bool {
-	if !e.down.Load() {
+	down := e.down.Load()
+	if !down && !e.lagging.Load() {
 		return true
 	}
 	if due := e.nextProbe.Load(); due != nil && time.Now().After(*due) && e.nextProbe.CompareAndSwap(due, nil) {
@@ -135,5 +143,8 @@ func (e *endpoint) available() bool {
 			e.nextProbe.Store(new(time.Now().Add(probeInterval)))
 		}()
 	}
-	return false
+	return !down
 }
+
+// prompt is available, but false too for an endpoint that lags.
+func (e *endpoint) prompt() bool { return e.available() && !e.lagging.Load() }

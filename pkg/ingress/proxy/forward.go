@@ -37,7 +37,6 @@ func (x *exchange) forward() {
 		ctx, stop = context.WithTimeoutCause(ctx, d, errBackendTimeout)
 		defer stop()
 	}
-	ctx = context.WithValue(ctx, dialOptionsKey{}, dialOptions{timeout: x.rule.Timeouts.Connect, began: time.Now()})
 	// An h2c upgrade would open a tunnel whose requests no rule sees. Ignoring it is allowed, and Java's client asks for it.
 	if strings.Contains(strings.ToLower(x.request.Header.Get("Upgrade")), "h2c") {
 		x.request.Header.Del("Upgrade")
@@ -45,7 +44,7 @@ func (x *exchange) forward() {
 	if o := x.rule.overflow; o != nil && x.mayOverflow() {
 		defer x.admit(ctx, o).Add(-1)
 	}
-	if x.endpoint == nil {
+	if x.endpoint == nil && !x.awaitSuccessor(ctx) {
 		x.fail(http.StatusServiceUnavailable)
 		return
 	}
@@ -145,21 +144,34 @@ func (x *exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 	if x.imported != nil {
 		return x.sendToImport(out)
 	}
+	ctx := out.Context()
+	options := dialOptions{timeout: x.rule.Timeouts.Connect, began: time.Now()}
+	if x.pinnedTo == nil {
+		options.rivals = x.backend.endpoints
+	}
 	var tried []*endpoint
 	for {
 		x.awaitBackend(x.body == nil)
-		response, err := transport.RoundTrip(out)
-		if err == nil || out.Context().Err() != nil || !x.retryable(err) {
+		response, err := transport.RoundTrip(out.WithContext(context.WithValue(ctx, dialOptionsKey{}, options)))
+		if err == nil {
+			x.backend.service.answered()
+		}
+		if err == nil || ctx.Err() != nil || !x.retryable(err) {
 			return response, err
 		}
-		tried = append(tried, x.endpoint)
-		next := x.backend.next(tried)
-		if next == nil || len(tried) == maxAttempts {
+		tried, options.rivals = append(tried, x.endpoint), nil
+		_, unsent := errors.AsType[connectError](err)
+		if lost, ok := errors.AsType[overtaken](err); ok && len(tried) < maxAttempts {
+			x.endpoint = lost.by
+		} else if next := x.backend.next(tried); next != nil && len(tried) < maxAttempts {
+			x.endpoint = next
+		} else if unsent && x.awaitSuccessor(ctx) {
+			tried, options.began = nil, time.Now()
+		} else {
 			return nil, err
 		}
-		x.endpoint = next
-		out = out.Clone(out.Context()) // the transport may still be reading the last request
-		out.URL.Host = next.address
+		out = out.Clone(ctx) // the transport may still be reading the last request
+		out.URL.Host = x.endpoint.address
 	}
 }
 

@@ -37,6 +37,8 @@ type exchange struct {
 	imported *http.ClientConn // to another site, for a request that overflows
 	outPath  string
 	watchdog watchdog
+
+	heldUntil time.Time // the end of the wait for a successor, once that has begun
 }
 
 // ServeHTTP implements http.Handler.

@@ -36,6 +36,7 @@ type Limits struct {
 	PasswordChecks       int // that wait for their turn, a quarter of them from one client; more get 503
 
 	AuthTimeout time.Duration // for the answer of an authentication service; longer gets 500
+	Successor   time.Duration // for which requests wait after a backend has lost its last pod
 
 	// DrainGrace is how long a closed listener keeps idle connections open. A request that arrives in that time is
 	// answered with "Connection: close". Closing at once would lose the requests that are already on the wire.
@@ -61,6 +62,7 @@ type Proxy struct {
 	mu           sync.Mutex
 	listeners    map[netip.AddrPort]*listener
 	certificates certificateCache
+	services     map[string]*service       // by the name of a backend
 	overflows    map[string]*overflowState // by Ingress
 	closed       chan struct{}
 }
@@ -72,7 +74,7 @@ func New(log *slog.Logger) *Proxy {
 		Limits: Limits{
 			HeaderBytes: 64 << 10, HeaderTimeout: 10 * time.Second, ClientTimeout: time.Minute, IdleTimeout: 75 * time.Second,
 			Connections: 4096, ConnectionsPerClient: 2048, Requests: 4096, PasswordChecks: 512, AuthTimeout: 30 * time.Second,
-			DrainGrace: 5 * time.Second, DrainTimeout: 15 * time.Minute,
+			Successor: 15 * time.Second, DrainGrace: 5 * time.Second, DrainTimeout: 15 * time.Minute,
 		},
 		log: log, upstream: newUpstream(log), passwords: newPasswords(),
 		listeners: map[netip.AddrPort]*listener{}, closed: make(chan struct{}),
@@ -111,7 +113,7 @@ func (p *Proxy) ApplyWith(table route.Table, listen func(netip.AddrPort) (net.Li
 		wanted[spec.Bind()], routers[i] = true, c.router(spec)
 	}
 	pairRouters(table.Listeners, routers)
-	p.certificates, p.overflows = c.certificates, c.overflows
+	p.certificates, p.services, p.overflows = c.certificates, c.services, c.overflows
 	p.upstream.setEndpoints(c.endpoints)
 
 	for address, l := range p.listeners {

@@ -92,6 +92,7 @@ type compiler struct {
 
 	trustedProxies []netip.Prefix
 
+	previousServices, services   map[string]*service
 	previousOverflows, overflows map[string]*overflowState
 	wantsClientCerts             bool // on any listener
 }
@@ -99,6 +100,7 @@ type compiler struct {
 func newCompiler(p *Proxy) *compiler {
 	return &compiler{
 		upstream: p.upstream, previous: p.certificates, certificates: certificateCache{}, endpoints: map[netip.AddrPort]*endpoint{},
+		previousServices: p.services, services: map[string]*service{},
 		previousOverflows: p.overflows, overflows: map[string]*overflowState{}, clientCAs: map[string]*clientca.Pool{},
 	}
 }
@@ -136,7 +138,7 @@ func (c *compiler) router(spec route.Listener) *router {
 				ruleSpec = route.Rule{Name: ruleSpec.Name, Match: ruleSpec.Match, Status: http.StatusInternalServerError}
 			}
 			v.rules = append(v.rules, &rule{
-				ruleSpec, newMatcher(ruleSpec.Match), newBalancer(ruleSpec.Backends, c.endpoint), c.authService(ruleSpec.Auth), c.overflow(ruleSpec.Overflow),
+				ruleSpec, newMatcher(ruleSpec.Match), newBalancer(ruleSpec.Backends, c.backend), c.authService(ruleSpec.Auth), c.overflow(ruleSpec.Overflow),
 				check,
 			})
 		}

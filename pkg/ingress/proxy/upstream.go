@@ -16,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/serviceimport"
 	"github.com/atollhq/atoll/pkg/ingress/route"
+	"github.com/atollhq/atoll/pkg/network/lantcp"
 )
 
 const (
@@ -50,6 +51,7 @@ type dialOptions struct {
 	timeout time.Duration // the rule's own
 	began   time.Time     // of the request
 	confirm bool          // the address is an import's, and the connection must reach the other site
+	rivals  []*endpoint   // may overtake the address
 }
 
 type dialOptionsKey struct{}
@@ -105,8 +107,13 @@ func (u *upstream) endpoint(address netip.AddrPort) *endpoint {
 // observed records whether an endpoint could be reached.
 func (u *upstream) observed(address netip.AddrPort, err error) {
 	e := (*u.endpoints.Load())[address]
+	if e == nil {
+		return
+	}
+	_, lags := errors.AsType[overtaken](err)
+	e.lagging.Store(lags)
 	switch {
-	case e == nil || e.down.Swap(err != nil) == (err != nil):
+	case lags || e.down.Swap(err != nil) == (err != nil):
 	case err != nil:
 		u.log.Warn("endpoint is down", "endpoint", address, "err", err)
 	default:
@@ -115,6 +122,7 @@ func (u *upstream) observed(address netip.AddrPort, err error) {
 }
 
 func (u *upstream) close() {
+	u.setEndpoints(nil) // probes that are still running report nothing
 	for _, t := range []*http.Transport{u.http1, u.h2c, u.https} {
 		t.CloseIdleConnections()
 	}
@@ -136,11 +144,8 @@ func (u *upstream) dial(ctx context.Context, address string) (net.Conn, error) {
 	if at := u.endpoint(remote).timedOut.Load(); forRequest && at != nil && at.After(options.began) {
 		return nil, connectError{syscall.ETIMEDOUT}
 	}
-	dialer := net.Dialer{
-		Timeout:         timeout(options.timeout, defaultConnectTimeout),
-		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3},
-	}
-	conn, err := dialer.DialTCP(ctx, "tcp", netip.AddrPort{}, remote)
+	socket, err := connectFirst(ctx, remote, timeout(options.timeout, defaultConnectTimeout), options.rivals)
+	conn, _ := socket.(*net.TCPConn)
 	if ctx.Err() == nil {
 		u.observed(remote, err)
 	}
@@ -177,6 +182,7 @@ type backendConn struct {
 
 	mu              sync.Mutex
 	unansweredBytes int
+	watched         bool // a call of checkDelivery is due
 }
 
 func (c *backendConn) Write(p []byte) (int, error) {
@@ -185,8 +191,27 @@ func (c *backendConn) Write(p []byte) (int, error) {
 		setUserTimeout(c.tcp, 0)
 	}
 	c.unansweredBytes += len(p)
+	if !c.watched {
+		c.watched = true
+		time.AfterFunc(lagAfter, c.checkDelivery)
+	}
 	c.mu.Unlock()
 	return c.Conn.Write(p)
+}
+
+// checkDelivery keeps further requests from the pooled connections to an endpoint whose kernel has stopped
+// acknowledging. The request on this connection goes on waiting: only the acknowledgement may have been lost.
+func (c *backendConn) checkDelivery() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d := lantcp.Inspect(c.tcp)
+	if c.watched = d.Pending && !d.Ended; !c.watched {
+		return
+	}
+	if d.Quiet >= lagAfter {
+		c.upstream.endpoint(c.remote).lagging.Store(true)
+	}
+	time.AfterFunc(lagAfter/4, c.checkDelivery)
 }
 
 func (c *backendConn) Read(p []byte) (int, error) {
