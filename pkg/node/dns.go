@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/cni"
 	"github.com/atollhq/atoll/pkg/network/dns"
 	"github.com/atollhq/atoll/pkg/network/dns/clusterdns"
+	"github.com/atollhq/atoll/pkg/network/dns/localdns"
 	"github.com/atollhq/atoll/pkg/node/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/layout"
 )
@@ -58,6 +59,13 @@ func (n *Node) addCoreDNS(g *run.Group, network *cni.Network, site *run.Handle) 
 	serving := g.Add(n.withView(server, n.dnsKubeconfig(), layout.DNSViewKubeconfig), run.Needs(site), run.Restartable())
 	g.Add(resolvers, run.Restartable())
 	g.Add(wildcards, run.Needs(serving), run.Restartable())
+	n.dnsRoute = localdns.Route{Service: n.cfg.DNSAddress(), Server: func(ctx context.Context) (netip.Addr, error) {
+		addr, err := listen(ctx)
+		if err == nil {
+			clusterdns.AwaitSyncedForGood(ctx, netip.AddrPortFrom(addr, 53), n.cfg.ClusterDomain)
+		}
+		return addr, err
+	}}
 }
 
 // addDNSDrain must follow all components that serve something, so that the rest still runs during the drain.
@@ -67,6 +75,9 @@ func (n *Node) addDNSDrain(g *run.Group) {
 		Slices:     discoverylisters.NewEndpointSliceLister(n.endpoints.EndpointSlices().GetIndexer()),
 		AwaitRules: func(ctx context.Context, after time.Time) { proxy.AwaitRules(ctx, kubeargs.ProxyHealthz, after) },
 	}, run.StopWithin(clusterdns.DrainTimeout+time.Second))
+	if n.dnsRoute != nil { // stops before the drain, which then moves this node's pods to the other servers too
+		g.Add(n.dnsRoute, run.Restartable())
+	}
 }
 
 func (n *Node) siteDNS() dns.Site {

@@ -112,6 +112,7 @@ type Node struct {
 	endpoints *endpoints.View  // set under mu by addNetwork
 	networks  *networks.Filter // set by addWorkload
 	probe     *netprobe.Probe  // set by addNetwork
+	dnsRoute  run.Component    // set by addNetwork, unless CoreDNS is disabled
 	hostnet   hostnet.Config
 	repairs   *hostnet.Keeper // set by addWorkload
 

@@ -1,7 +1,8 @@
 // Package dns answers the cluster's DNS on every node, with CoreDNS as a library inside this process.
 //
 // It listens on the node's own address in the pod range, port 53, which nobody reaches without a route to pods. The Service kube-dns
-// points to it through an EndpointSlice that each node writes for itself; queries are spread over the ready nodes.
+// points to it through an EndpointSlice that each node writes for itself; queries are spread over the ready nodes
+// while package localdns does not keep them on their own.
 // Names outside the cluster go to the servers in the host's resolv.conf, or else to those of the other nodes. When
 // there are none, such names fail at once. The site's own names never depend on those servers.
 //
