@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/exposure"
 	"github.com/atollhq/atoll/pkg/network/hostnet"
 	"github.com/atollhq/atoll/pkg/network/masquerade"
+	"github.com/atollhq/atoll/pkg/network/podconn"
 	"github.com/atollhq/atoll/pkg/network/podprobe"
 	"github.com/atollhq/atoll/pkg/network/policy"
 	"github.com/atollhq/atoll/pkg/network/policy/cniplugin"
@@ -55,6 +56,7 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 		Rewrite: nat.Rewrite, Changed: nat.TableChanged,
 	}
 	g.Add(nat, run.Needs(unpacked), run.Restartable())
+	g.Add(podconn.New(podconn.Config{Factory: n.informers, PodRange: n.cfg.ClusterCIDR}, n.log), run.Needs(unpacked), run.Restartable())
 	if policySocket != "" {
 		policies := policy.New(policy.Config{
 			NodeName: n.cfg.NodeName, Factory: n.informers, Builtins: []policy.Builtin{policy.DNS(n.cfg.DNSAddress())}, Socket: policySocket, Log: n.log,

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/network/peers"
+	"github.com/atollhq/atoll/pkg/network/podconn"
 	"github.com/atollhq/atoll/pkg/network/vip"
 	"github.com/atollhq/atoll/pkg/network/vip/virtualip"
 	"github.com/atollhq/atoll/pkg/node/membership"
@@ -36,6 +38,9 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	g.Add(n.vip.Component(cfg, n.log), run.Needs(store), run.Restartable())
 	n.trouble(func() []error { return n.vip.NetworkProblems(site.leads.Leads) })
 	g.Add(n.vip.NetworksComponent(cfg, n.networks.Own, n.log), run.Needs(store), run.Restartable())
+	clients := podconn.NewClients(n.vip.Held, podconn.ToServers(n.peers), n.log)
+	n.peers.Handle("PUT "+podconn.ClientsPath, peers.PodServers, peers.JSON(clients.Receive))
+	g.Add(clients, run.Restartable())
 	nodes := n.informers.Core().V1().Nodes().Lister()
 	leaving := func(ctx context.Context) bool {
 		node, err := nodes.Get(n.cfg.NodeName)
