@@ -367,7 +367,7 @@ func (n *Node) addControllers(g *run.Group, site *siteServer, api *run.Handle) e
 	} {
 		if !n.externalDatastore() {
 			g.Add(election.Follow(election.FollowConfig{
-				Name: part.name, Leads: site.leads.Settled, Confirm: site.leads.Confirm, Fatal: controllers.Stuck,
+				Name: part.name, Leads: site.leads.SoleWriter, Confirm: site.leads.Confirm, Fatal: controllers.Stuck,
 			}, part.work, n.log), run.Needs(api), again)
 			continue
 		}

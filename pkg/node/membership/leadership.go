@@ -12,6 +12,10 @@ import (
 // without quorum has stepped down: Raft takes one to two election timeouts of a second.
 const settleAfter = 2500 * time.Millisecond
 
+// writersAfter is enough for work that only writes to the API. A former leader's writes fail until it has heard of its
+// successor, and then it stops such work within a tenth of a second.
+const writersAfter = 400 * time.Millisecond
+
 // Leadership elects the server for singleton work by following the datastore's leader, so it needs no Lease writes.
 type Leadership struct {
 	store *datastore.Store
@@ -19,7 +23,7 @@ type Leadership struct {
 	mu      sync.Mutex
 	term    uint64
 	since   time.Time
-	settled bool
+	sole    bool // it was the only voter when it began to lead
 }
 
 // NewLeadership follows the leader of store.
@@ -44,19 +48,23 @@ func (l *Leadership) Leads() bool {
 }
 
 // Settled reports whether this server has led long enough that no other server still does. A sole voter need not wait.
-func (l *Leadership) Settled() bool {
+func (l *Leadership) Settled() bool { return l.hasLed(settleAfter) }
+
+// SoleWriter is Settled for Kubernetes' controllers, which must run by the time that a dead leader's pods are given up.
+func (l *Leadership) SoleWriter() bool { return l.hasLed(writersAfter) }
+
+func (l *Leadership) hasLed(length time.Duration) bool {
 	term, leads := l.store.Leading()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !leads {
-		l.since, l.settled = time.Time{}, false
+		l.since = time.Time{}
 		return false
 	}
 	if l.since.IsZero() || l.term != term {
-		l.term, l.since, l.settled = term, time.Now(), l.soleVoter()
+		l.term, l.since, l.sole = term, time.Now(), l.soleVoter()
 	}
-	l.settled = l.settled || time.Since(l.since) >= settleAfter
-	return l.settled
+	return l.sole || time.Since(l.since) >= length
 }
 
 func (l *Leadership) soleVoter() bool {
