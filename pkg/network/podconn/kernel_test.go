@@ -56,6 +56,7 @@ func newShop(t *testing.T) *shop {
 		s.node.Route(netip.MustParsePrefix(prefix), ip(farNodeIP))
 	}
 	s.node.Sysctl("net/ipv4/ip_forward", "1")
+	s.node.Sysctl("net/ipv4/conf/all/rp_filter", "2") // as Debian and Ubuntu set it
 	s.far.Sysctl("net/ipv4/ip_forward", "1")
 	s.route(dbIP)
 	for _, n := range []*netnstest.Namespace{s.db, s.daemon, s.successor} {
@@ -187,7 +188,7 @@ func (s *shop) cut() (heal func()) {
 	return func() { s.far.NFT("delete table ip cut") }
 }
 
-// serve answers each line with the namespace's name, and returns the server's ends of the first connections.
+// serve answers each line with the namespace's name, and reports how the first connections have ended.
 func (s *shop) serve(n *netnstest.Namespace, address string) <-chan error {
 	var listener net.Listener
 	checktest.NoError(s.t, n.Do(func() (err error) {
@@ -294,10 +295,12 @@ func TestConnectionsEndWithTheirPod(t *testing.T) {
 			}
 
 			giveUp(s)
+			began := time.Now()
 			for name := range waiting {
 				s.wantReset("waiting "+name, waiting[name])
 				s.wantReset("sending "+name, sending[name])
 			}
+			t.Logf("all clients were reset after %s", time.Since(began).Round(time.Millisecond))
 			select {
 			case err := <-serverEnded:
 				if !errors.Is(err, syscall.ECONNRESET) {
