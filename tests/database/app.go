@@ -41,7 +41,8 @@ spec:
       - name: postgres
         image: %[2]s
         command: [start-postgres]
-        lifecycle: {preStop: {exec: {command: [sh, -c, kill -INT 1]}}} # SIGTERM would wait for the clients
+        # Frequent checkpoints let faults hit them too.
+        args: [--checkpoint_timeout=30s, --min_wal_size=32MB, --max_wal_size=64MB]
         volumeMounts: [{name: postgres, mountPath: /data}]
       - name: sqlite
         image: %[2]s

@@ -23,8 +23,8 @@ const Image = "registry.atoll.test/database:1"
 // ErrNotInstalled is returned by BuildImage.
 var ErrNotInstalled = errors.New("needs the packages postgresql, sqlite3 and busybox-static: run scripts/deps test")
 
-// startPostgres renames a new cluster into place, so that a power cut during initdb leaves none. The small WAL makes
-// checkpoints frequent, and so lets faults hit them too.
+// startPostgres renames a new cluster into place, so that a power cut during initdb leaves none. Its arguments go to
+// the server.
 const startPostgres = `#!/bin/sh -e
 if [ ! -d /data/pg ]; then
 	rm -rf /data/new
@@ -34,12 +34,12 @@ if [ ! -d /data/pg ]; then
 fi
 chmod 700 /data/pg
 exec postgres -D /data/pg -k /tmp -c listen_addresses='*' -c jit=off -c shared_buffers=32MB -c dynamic_shared_memory_type=sysv \
-	-c checkpoint_timeout=30s -c min_wal_size=32MB -c max_wal_size=64MB -c recovery_init_sync_method=syncfs
+	-c recovery_init_sync_method=syncfs "$@"
 `
 
 // startSQLite gives every connection a sqlite3 shell of its own.
 const startSQLite = `#!/bin/sh
-trap exit TERM
+trap exit INT
 nc -ll -p 5433 -e /bin/sqlite-session &
 wait
 `
@@ -53,7 +53,8 @@ func BuildImage(ctx context.Context, dir string) (string, error) {
 		return "", fmt.Errorf("build the database image: %w", err)
 	}
 	var archive bytes.Buffer
-	if err := root.Pack(&archive, images.Image{Ref: Image, User: "1000:1000"}); err != nil {
+	// Docker's postgres has this signal too. After SIGTERM the server would wait for its clients.
+	if err := root.Pack(&archive, images.Image{Ref: Image, User: "1000:1000", StopSignal: "SIGINT"}); err != nil {
 		return "", err
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -37,6 +37,8 @@ type Image struct {
 	Package string            // Go package of the program, relative to the repository
 	User    string            // empty: root
 	Labels  map[string]string // optional
+	// StopSignal replaces SIGTERM, if set.
+	StopSignal string
 }
 
 // All are the images of this repository, by the name of their archive.
@@ -124,6 +126,7 @@ type (
 			Entrypoint []string          `json:"Entrypoint"`
 			WorkingDir string            `json:"WorkingDir"`
 			Labels     map[string]string `json:"Labels,omitempty"`
+			StopSignal string            `json:"StopSignal,omitempty"`
 		} `json:"config"`
 		RootFS struct {
 			Type    string   `json:"type"`
@@ -160,7 +163,7 @@ func pack(w io.Writer, image Image, entrypoint string, layer []byte) error {
 	layerDesc := add(typeLayer, layer)
 
 	config := imageConfig{platform: platform{Architecture: runtime.GOARCH, OS: "linux"}, Created: epoch.Format(time.RFC3339)}
-	config.Config.User, config.Config.Labels = image.User, image.Labels
+	config.Config.User, config.Config.Labels, config.Config.StopSignal = image.User, image.Labels, image.StopSignal
 	config.Config.Env = []string{"PATH=/bin"}
 	config.Config.Entrypoint = []string{entrypoint}
 	config.Config.WorkingDir = "/"
