@@ -274,7 +274,6 @@ func (s *sessionsSite) rebootsAndQuorum(t *testing.T) {
 	// The second leader loses power too, so the hub is left with a channel that nobody has closed.
 	second, _ := leader()
 	survivor := slices.DeleteFunc(others, func(n *lab.Node) bool { return n.Hostname() == second.Hostname() })[0]
-	noError(t, second.CutLAN())
 	noError(t, second.Kill(s.ctx))
 	began := time.Now()
 	s.ann.awaitShell(t, "store-1", survivor)

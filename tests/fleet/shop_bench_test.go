@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,59 +23,123 @@ import (
 // failover, and never on a time. scripts/bench-shop starts it.
 func TestShopBenchmark(t *testing.T) {
 	tier.Manual(t, "ATOLL_BENCH_SHOP")
-	faults := os.Getenv("ATOLL_BENCH_SHOP")
 	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ATOLL_BENCH_ROUNDS"), "3"))
 	if err != nil || rounds < 1 {
 		t.Fatal("ATOLL_BENCH_ROUNDS must be a positive number")
 	}
-	lossFor, err := time.ParseDuration(cmp.Or(os.Getenv("ATOLL_BENCH_LOSS_FOR"), "1h"))
+	lossFor, err := time.ParseDuration(cmp.Or(os.Getenv("ATOLL_BENCH_LOSS_FOR"), "5m"))
 	if err != nil || lossFor <= 0 {
 		t.Fatal("ATOLL_BENCH_LOSS_FOR must be a positive duration, such as 10m")
 	}
-	benchmarks := map[string]func(*shop){
-		"node": func(s *shop) {
-			s.benchmark("the database's node dies, a follower", rounds, func() []milestone { return s.killDatabaseNode(false) })
-		},
-		"leader": func(s *shop) {
-			s.benchmark("the database's node dies, the leader", rounds, func() []milestone { return s.killDatabaseNode(true) })
-		},
-		"power": func(s *shop) { s.benchmark("all three lose power", rounds, s.cutPower) },
-		"loss":  func(s *shop) { s.loseFrames(lossFor) },
-	}
-	var deaths []string
-	var cases []sickCase
-	busiest := false
-	for fault := range strings.SplitSeq(faults, ",") {
+	faults := strings.Split(os.Getenv("ATOLL_BENCH_SHOP"), ",")
+	known := []string{"node", "leader", "follower", "drain", "host", "patroni", "loss", "power", "busiest"}
+	var sick []sickCase
+	for _, fault := range faults {
 		named := sickCasesNamed(fault)
-		switch {
-		case benchmarks[fault] != nil:
-			deaths = append(deaths, fault)
-		case fault == "busiest":
-			busiest = true
-		case len(named) > 0:
-			cases = append(cases, named...)
-		default:
-			t.Fatalf("ATOLL_BENCH_SHOP has %q; use node, leader, power, loss, busiest, sick, or a case of "+
-				"TestShopSickServer such as disk-hang/db, separated by commas", fault)
+		if sick = append(sick, named...); len(named) == 0 && !slices.Contains(known, fault) {
+			t.Fatalf("ATOLL_BENCH_SHOP has %q; use %s, sick, or a case of TestShopSickServer such as disk-hang/db, separated by commas",
+				fault, strings.Join(known, ", "))
 		}
 	}
-	if len(deaths) > 0 {
-		t.Run("faults", func(t *testing.T) {
-			s := openShop(t, shopOptions{noChecks: true}) // the same shop for every binary
-			for _, fault := range deaths {
-				benchmarks[fault](s)
+	wanted := func(names ...string) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(faults, name) })
+	}
+	binaries := []string{binary(t)}
+	if beside := os.Getenv("ATOLL_BENCH_BESIDE"); beside != "" {
+		binaries = append(binaries, beside)
+	}
+	b := newShopBench(t, binaries)
+
+	var shops sync.WaitGroup
+	sideBySide := func(name string, measure func(t *testing.T, binary, column string)) {
+		for i, binary := range binaries {
+			shops.Go(func() { t.Run(name, func(t *testing.T) { measure(t, binary, b.columns[i]) }) })
+		}
+	}
+	if wanted("node", "leader", "follower", "drain", "host") {
+		sideBySide("restaurant", func(t *testing.T, binary, column string) { b.measureRestaurant(t, binary, column, rounds, wanted) })
+	}
+	if wanted("patroni") {
+		shops.Go(func() { t.Run("patroni", func(t *testing.T) { b.measurePatroni(t, rounds) }) })
+	}
+	shops.Wait()
+	if wanted("loss") {
+		sideBySide("loss", func(t *testing.T, binary, column string) { b.measureLoss(t, binary, column, lossFor) })
+	}
+	shops.Wait()
+	if len(b.results) > 0 {
+		fmt.Printf("\n%s\n", b.tables())
+	}
+
+	// These need the processors, so the binaries take turns.
+	for i, binary := range binaries {
+		t.Setenv("ATOLL_E2E_BINARY", binary)
+		if wanted("power") {
+			t.Run("power "+b.columns[i], func(t *testing.T) {
+				s := openShop(t, shopOptions{noChecks: true}) // the same shop for every binary
+				s.benchmark("all three lose power", rounds, s.cutPower)
 				s.wantAllSales()
+			})
+		}
+		if wanted("busiest") {
+			t.Run("busiest "+b.columns[i], func(t *testing.T) {
+				s := openBusyShop(t)
+				s.benchmark("a follower with six databases dies", rounds, s.killBusiestNode)
+			})
+		}
+		if len(sick) > 0 {
+			t.Run("sicknesses "+b.columns[i], func(t *testing.T) { openSickShop(t).benchmarkSicknesses(sick, rounds) })
+		}
+	}
+}
+
+func newShopBench(t *testing.T, binaries []string) *shopBench {
+	root, err := lab.Repository()
+	noError(t, err)
+	b := &shopBench{file: filepath.Join(root, "out", "bench", "shop.md")}
+	noError(t, os.MkdirAll(filepath.Dir(b.file), 0o755))
+	for _, binary := range binaries {
+		out, err := exec.CommandContext(t.Context(), binary, "version").Output()
+		noError(t, err)
+		version, _, _ := strings.Cut(string(out), " (")
+		if slices.Contains(b.columns, version) {
+			version += ", beside"
+		}
+		b.columns = append(b.columns, version)
+	}
+	return b
+}
+
+// measureRestaurant takes the cases in turn, so that a run that is cut short has some rounds of each.
+func (b *shopBench) measureRestaurant(t *testing.T, binary, column string, rounds int, wanted func(...string) bool) {
+	r := restaurantBench{shopBench: b, column: column}
+	b.busy(func() {
+		r.restaurantShop = openRestaurant(t, shopOptions{binary: binary, noChecks: true, beforeStart: func(n *lab.Node) { allowHostUpdates(t, n) }})
+	})
+	for range rounds {
+		for _, d := range deaths() {
+			if wanted(d.name) {
+				r.measureDeath(d)
 			}
-		})
+		}
+		if wanted("drain") {
+			r.measureDrain()
+		}
 	}
-	if busiest {
-		t.Run("busiest", func(t *testing.T) {
-			b := openBusyShop(t)
-			b.benchmark("a follower with six databases dies", rounds, b.killBusiestNode)
-		})
+	if wanted("host") {
+		r.measureHostUpdate()
 	}
-	if len(cases) > 0 {
-		t.Run("sicknesses", func(t *testing.T) { openSickShop(t).benchmarkSicknesses(cases, rounds) })
+}
+
+// measurePatroni does not ask for the machine alone, because timers make up its outage.
+func (b *shopBench) measurePatroni(t *testing.T, rounds int) {
+	var p *patroniShop
+	b.busy(func() {
+		p = openPatroniShop(t)
+		p.awaitWhole()
+	})
+	for range rounds {
+		p.measureDeath(b)
 	}
 }
 
@@ -114,15 +181,6 @@ func (s *shop) benchmarkSicknesses(cases []sickCase, rounds int) {
 	fmt.Printf("%s\nEach cell: median (min to max), rounds. A sickness lasts at most %s.\n\n", table, longestSickness)
 }
 
-func medianCell(values []float64) string {
-	slices.Sort(values)
-	n := len(values)
-	if n == 0 {
-		return "did not occur"
-	}
-	return fmt.Sprintf("%.1f (%.1f to %.1f), %d", (values[(n-1)/2]+values[n/2])/2, values[0], values[n-1], n)
-}
-
 // milestone is the end of one wait, in seconds after the fault. It is negative if the event did not occur.
 type milestone struct {
 	name    string
@@ -148,12 +206,23 @@ func (l *timeline) addLogged(name, text string, nodes ...*lab.Node) {
 	l.add(name, l.logTimes(l.fault, text, nodes...)...)
 }
 
-// addRecovery adds the steps from the database's volume to the end of the last outage.
-func (l *timeline) addRecovery(db *lab.Node) {
+// addDatabase adds the steps from the database's volume to the end of its recovery.
+func (l *timeline) addDatabase(db *lab.Node) {
 	l.addLogged("the volume is mounted", "volume mounted", db)
 	log := l.on(db, "kubectl", "-n", "shop", "logs", "--timestamps", "db-0")
-	l.add("PostgreSQL starts", stampsOf(log, l.fault, "starting PostgreSQL")...)
-	l.add("PostgreSQL has recovered", stampsOf(log, l.fault, "ready to accept connections")...)
+	started, recovered := stampsOf(log, l.fault, "starting PostgreSQL"), stampsOf(log, l.fault, "ready to accept connections")
+	l.add("PostgreSQL starts", started...)
+	l.add("PostgreSQL has recovered", recovered...)
+	if len(started) > 0 && len(recovered) > 0 {
+		l.milestones = append(l.milestones, milestone{"PostgreSQL's recovery alone", recovered[0].Sub(started[0]).Seconds()})
+	} else {
+		l.add("PostgreSQL's recovery alone")
+	}
+}
+
+// addRecovery adds the steps from the database's volume to the end of the last outage.
+func (l *timeline) addRecovery(db *lab.Node) {
+	l.addDatabase(db)
 	for _, app := range []string{"db", "till"} {
 		var pods corev1.PodList
 		noError(l.t, l.get(db, "/api/v1/namespaces/shop/pods?labelSelector=app%3D"+app, &pods))
@@ -190,52 +259,11 @@ func (l *timeline) log() {
 	}
 }
 
-// awaitFailoverReady waits for the short promises of a binary that knows them.
+// awaitFailoverReady waits for the quick promises of all servers.
 func (s *shop) awaitFailoverReady() {
-	if _, quick := s.logged(time.Time{}, "name=failover-mode", s.nodes[0]); quick {
-		s.awaitPromises("4s")
-	} else {
-		s.awaitPromises("12s")
-	}
+	s.awaitQuick(s.nodes...)
 	s.awaitWhole()
 	s.awaitSelling()
-}
-
-// placeDatabase moves the database to the leader, or away from it.
-func (s *shop) placeDatabase(onLeader bool) *lab.Node {
-	leader := s.vipHolder()
-	if (s.databaseNode(leader) == leader) != onLeader {
-		barred := []string{leader.Hostname()}
-		if others := s.others(leader); onLeader {
-			barred = []string{others[0].Hostname(), others[1].Hostname()}
-		}
-		s.on(leader, append([]string{"kubectl", "cordon"}, barred...)...)
-		s.on(leader, "kubectl", "-n", "shop", "delete", "pod", "db-0")
-		s.awaitSelling()
-		s.on(leader, append([]string{"kubectl", "uncordon"}, barred...)...)
-	}
-	s.awaitFailoverReady()
-	if db := s.databaseNode(leader); (db == s.vipHolder()) == onLeader {
-		return db
-	}
-	return s.placeDatabase(onLeader) // the leader has changed meanwhile
-}
-
-func (s *shop) killDatabaseNode(asLeader bool) []milestone {
-	dead := s.placeDatabase(asLeader)
-	left := s.others(dead)
-	s.logf("%s dies; %s leads", dead.Hostname(), s.vipHolder().Hostname())
-	l := timeline{shop: s, fault: time.Now()}
-	s.kill(dead)
-	s.awaitSelling()
-	l.addLogged("another server leads, if the leader died", "datastore leader elected", left...)
-	l.addLogged("another server has the virtual IP, likewise", "this server holds the site's address", left...)
-	l.addLogged("the node is fenced", `action="take out of service"`, left...)
-	l.addLogged("the database's pod is deleted", "pod=db-0 node="+dead.Hostname(), left...)
-	l.addRecovery(s.databaseNode(left[0]))
-	s.start(dead)
-	s.awaitFailoverReady() // a node that has died often stays out of service for five minutes
-	return l.milestones
 }
 
 func (s *shop) cutPower() []milestone {
@@ -275,28 +303,42 @@ func (s *shop) benchmark(title string, rounds int, round func() []milestone) {
 	fmt.Println(table)
 }
 
-// loseFrames makes every node's link lose 5 % of the frames in each direction, and counts failovers.
-func (s *shop) loseFrames(duration time.Duration) {
+// measureLoss makes every node's link lose 5 % of the frames in each direction. It fails if anything moves.
+func (b *shopBench) measureLoss(t *testing.T, binary, column string, duration time.Duration) {
+	var s *shop
+	b.busy(func() { s = openShop(t, shopOptions{binary: binary, noChecks: true, customers: true}) })
 	s.awaitFailoverReady()
+	var before string
+	b.alone(func() { before = s.placement() }) // which waits until the other shop is open
 	lossy := lab.Quality{Loss: 0.05}
-	noError(s.t, s.site.ShapeLAN(lab.Shape{To: lossy, From: lossy}))
+	noError(t, s.site.ShapeLAN(lab.Shape{To: lossy, From: lossy}))
 	began := time.Now()
 	time.Sleep(duration)
-	table := fmt.Sprintf("\n| 5 %% loss for %s | count |\n|---|---|\n", duration)
+	var figures []milestone
+	for _, till := range s.sales.tills() {
+		sales, refused := float64(len(till.since(began))), float64(len(till.refused(began)))
+		figures = append(figures, milestone{"requests to " + till.prefix + "/sale", sales}, milestone{"**refused at " + till.prefix + "/sale, %**", 100 * refused / sales})
+	}
 	for _, event := range []struct{ name, text string }{
 		{"changes of the leader", "self=true"},
 		{"times that a server took the virtual IP", "this server holds the site's address"},
-		{"nodes marked as silent", `action="mark as silent"`},
-		{"nodes taken out of service", `action="take out of service"`},
-		{"moves of the database", "volume mounted"},
 	} {
 		times := s.logTimes(began, event.text, s.nodes...)
-		table += fmt.Sprintf("| %s | %d |\n", event.name, len(times))
+		figures = append(figures, milestone{event.name, float64(len(times))})
 		if len(times) > 0 {
-			s.t.Errorf("%s: at %v", event.name, times)
+			t.Errorf("%s: at %v", event.name, times)
 		}
 	}
-	table += fmt.Sprintf("| freezes | %d %v |\n", len(s.logTimes(began, "this node is cut off", s.nodes...)), s.freezes(began))
-	fmt.Printf("%s| sales refused or slower than 2 s | %d of %d |\n\n", table, len(s.sales.refused(began)), len(s.sales.since(began)))
-	noError(s.t, s.site.HealLAN())
+	b.record(fmt.Sprintf("5 %% loss for %s", duration), column, append(figures, milestone{"freezes", float64(len(s.freezes(began)))}))
+	noError(t, s.site.HealLAN())
+	if after := s.placement(); after != before {
+		t.Errorf("before the loss:\n%s\nafter it:\n%s", before, after)
+	}
+	s.wantAllSales()
+}
+
+// placement returns a text that changes when a pod is replaced, or a node is marked as silent.
+func (s *shop) placement() string {
+	return s.on(s.nodes[0], "kubectl", "-n", "shop", "get", "pods", "-o", `jsonpath={range .items[*]}{.metadata.name} {.metadata.uid}{"\n"}{end}`) +
+		s.on(s.nodes[0], "kubectl", "get", "nodes", "-o", `jsonpath={.items[*].status.conditions[?(@.type=="Ready")].lastTransitionTime}`)
 }

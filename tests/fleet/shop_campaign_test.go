@@ -202,8 +202,7 @@ func (c *campaign) watchForFalseAlarms() {
 // settle waits until the till and the hub agree on the outcome of a step, and checks that no sale is lost.
 func (c *campaign) settle() {
 	if c.with(slowLink) > 0 { // a sale with a payment then takes seconds, and passes the check if it takes less than five
-		usual := c.sales.patience.Swap(int64(5 * time.Second))
-		defer c.sales.patience.Store(usual)
+		defer c.sales.setPatience(c.sales.setPatience(5 * time.Second))
 	}
 	began := time.Now()
 	for ; ; time.Sleep(500 * time.Millisecond) {

@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -82,7 +81,8 @@ spec:
 `
 
 // shop is one whole shop: three servers with a virtual IP, PostgreSQL on a replicated volume, a till API behind an
-// Ingress, images and backups at the hub, a webhook for alerts, and a till on the LAN that never stops selling.
+// Ingress, images and backups at the hub, a webhook for alerts, and two tills on the LAN that never stop selling. One
+// connects anew for each sale, and the other keeps its connections.
 type shop struct {
 	*chain
 	lab       *lab.Lab
@@ -135,6 +135,8 @@ type shopOptions struct {
 	diskMB int
 	// customers sell four times a second without waiting for each other, and give up after 3 s.
 	customers bool
+	// restaurant gives the nodes the image for openRestaurant, whose clients take the place of the pooled till.
+	restaurant bool
 	// editFiles may change the files of pushShop.
 	editFiles func(files map[string]string)
 }
@@ -147,6 +149,9 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	options.Encrypt, options.DiskMB = o.encrypt, cmp.Or(o.diskMB, options.DiskMB)
 	if o.sickly {
 		options.Drives, options.Images = true, []string{troubleArchive(t)}
+	}
+	if o.restaurant {
+		options.Images = append(options.Images, restaurantImage(t))
 	}
 	if o.plainDisks {
 		options.DiskMB = 0
@@ -192,6 +197,9 @@ func openShop(t *testing.T, o shopOptions) *shop {
 	} else {
 		s.sales = startTillForHost(t, s.site, s.vip, o.tillHost)
 	}
+	if !o.restaurant {
+		s.sales.startPooled(t)
+	}
 	t.Cleanup(s.describeFailure)
 
 	s.awaitSelling()
@@ -211,9 +219,7 @@ func startTill(t *testing.T, site *lab.Site, address netip.Addr) *salesLog {
 func startTillForHost(t *testing.T, site *lab.Site, address netip.Addr, host string) *salesLog {
 	sales := newSalesLog(t, site, address, 2*time.Second)
 	sales.host = host
-	var selling sync.WaitGroup
-	selling.Go(func() { sales.run(t.Context()) })
-	t.Cleanup(selling.Wait)
+	sales.start(t)
 	return sales
 }
 
@@ -352,13 +358,15 @@ func (s *shop) atHub() (site api.Site, err error) {
 	return site, err
 }
 
-// awaitSelling waits until every sale of two seconds, all after the call, has been acknowledged.
+// awaitSelling waits until every sale of two seconds, all after the call, has been acknowledged to both tills.
 func (s *shop) awaitSelling() {
 	s.t.Helper()
 	called := time.Now()
 	eventually(s.t, 6*time.Minute, "sales", func() error {
-		if last, length := s.sales.streak(); last.err != nil || min(length, last.began.Sub(called)) < 2*time.Second {
-			return errors.Join(errors.New("no two seconds of sales"), last.err)
+		for _, till := range s.sales.tills() {
+			if err := till.selling(called); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
@@ -428,8 +436,10 @@ func (s *shop) describeFailure() {
 		return
 	}
 	s.t.Log(tier.Diagnostics)
-	for _, o := range s.sales.outages(time.Time{}) {
-		s.t.Log("no sales for", o)
+	for _, till := range s.sales.tills() {
+		for _, o := range till.outages(time.Time{}) {
+			s.t.Logf("no sales at %s/sale for %s", till.prefix, o)
+		}
 	}
 	shown, err := s.hub.ask("fleet", "site", "show", shopName)
 	s.t.Log(shown, err)

@@ -1,6 +1,7 @@
 package fleet_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -38,7 +39,7 @@ func TestShopSellsThroughAHostUpdate(t *testing.T) {
 	s := openShopForHostUpdates(t)
 	database, began := s.databaseNode(s.nodes[0]), time.Now()
 	var rebooted []*lab.Node
-	var moves []outage // in which the database moves
+	patient, stop := s.startPatientTill()
 	out, err := s.updateHosts(func(n *lab.Node) {
 		if got := s.cordoned(); got != n.Hostname() {
 			t.Errorf("%s reboots while %q is cordoned", n.Hostname(), got)
@@ -49,17 +50,9 @@ func TestShopSellsThroughAHostUpdate(t *testing.T) {
 		if list := s.hub.atoll("fleet", "host", "list", "--reboot-pending"); !strings.Contains(list, " "+n.Hostname()+" ") {
 			t.Errorf("the hub does not list the pending reboot of %s: %s", n.Hostname(), list)
 		}
-		if n == database {
-			since := s.on(n, "kubectl", "get", "pod", "-n", "shop", "db-0", "-o", "jsonpath={.metadata.creationTimestamp}")
-			created, err := time.Parse(time.RFC3339, strings.TrimSpace(since))
-			noError(t, err)
-			moves = append(moves, outage{from: created.Add(-15 * time.Second), to: time.Now()}) // the old pod stops first
-		}
 		addresses, err := n.Exec(t.Context(), "ip", "addr")
 		noError(t, err)
-		noError(t, n.Stop(t.Context()))
-		s.kill(n)
-		s.start(n)
+		s.reboot(n)
 		if rebooted = append(rebooted, n); strings.Contains(addresses, s.vip.String()+"/") {
 			s.logf("%s held the virtual IP", n.Hostname())
 		}
@@ -67,12 +60,9 @@ func TestShopSellsThroughAHostUpdate(t *testing.T) {
 	if err != nil || len(rebooted) != 3 || rebooted[2] != database {
 		t.Fatalf("%d reboots, of which the database's should be the last: %v\n%s", len(rebooted), err, out)
 	}
-	for _, o := range s.sales.outages(began) {
-		s.logf("no sales for %s", o)
-		if !slices.ContainsFunc(moves, func(m outage) bool { return o.from.After(m.from) && o.from.Before(m.to) }) {
-			t.Errorf("a gap while the database did not move: %s", o)
-		}
-	}
+	stop()
+	s.wantNoRefusal("a host update", patient, began)
+	s.logf("the till that waits 2 s had no sales for %v", s.sales.outages(began))
 	s.wantHostsSettled(3)
 
 	for _, n := range s.nodes {
@@ -113,10 +103,18 @@ func TestShopFinishesAHostUpdateAfterAPowerCut(t *testing.T) {
 	s.wantHostsSettled(3)
 }
 
+// reboot plays init and the firmware.
+func (s *shop) reboot(n *lab.Node) {
+	s.t.Helper()
+	noError(s.t, n.Stop(s.t.Context()))
+	s.kill(n)
+	s.start(n)
+}
+
 // updateHosts runs the user's command, and calls reboot for each node that asks for one.
 func (s *shop) updateHosts(reboot func(*lab.Node)) (string, error) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 6*time.Minute)
-	args := append(slices.Clone(s.hub.in), binary(s.t), "fleet", "host", "update", "--site", shopName, "--reason", "patches", "--yes", "--wait")
+	args := append(slices.Clone(s.hub.in), cmp.Or(s.hub.binary, binary(s.t)), "fleet", "host", "update", "--site", shopName, "--reason", "patches", "--yes", "--wait")
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), "ATOLL_FLEET_KUBECONFIG="+s.hub.kubeconfig())
 	var out []byte

@@ -74,7 +74,7 @@ func openOutboxShop(t *testing.T, o shopOptions) *outboxShop {
 		s.pushExample()
 	}
 	openShop(t, o)
-	s.sales.patience.Store(int64(10 * time.Second))
+	s.sales.setPatience(10 * time.Second)
 	s.awaitApp("outbox", wire.StateHealthy, "") // although head office does not run yet
 	s.opened = time.Now()
 	s.start(s.office)
@@ -285,6 +285,7 @@ func (s *outboxShop) restoreShop() {
 	restored := time.Now().Format(time.RFC3339Nano)
 	s.awaitTrue(inboxPod, "SELECT max(sold_at) > '"+restored+"' FROM inbox")
 	arrived, lost := s.sql(inboxPod, "SELECT sale->'n' FROM inbox"), s.lostSales()
+	lost = slices.DeleteFunc(lost, func(x sale) bool { return x.number > pooledNumbers }) // their table has no outbox
 	for _, x := range lost {
 		if !slices.Contains(arrived, strconv.FormatInt(x.number, 10)) {
 			s.gone[x.number] = true

@@ -22,31 +22,35 @@ func TestShopPlannedWork(t *testing.T) {
 	s.restartInTurn()
 	s.changeSetting()
 	s.drainNode()
+	s.withoutPatientRefusal("a drain of the database's node", s.drainDatabase)
 	s.upgradeInTurn()
 	s.stallLeadersAPI()
 	s.slowDownLeader()
 	s.wantAllSales()
 }
 
-// withoutRefusal fails the test if a sale is refused during work or the two seconds after it. On a loaded machine a slow
-// answer is no refusal.
+// withoutRefusal fails the test if either till is refused a sale during work or the two seconds after it. On a loaded
+// machine a slow answer is no refusal.
 func (s *shop) withoutRefusal(what string, work func()) {
 	s.t.Helper()
-	defer s.sales.patience.Store(s.sales.patience.Swap(int64(30 * time.Second)))
+	defer s.sales.setPatience(s.sales.setPatience(30 * time.Second))
 	s.awaitSelling()
 	began := time.Now()
 	s.logf("%s begins", what)
 	work()
 	s.awaitSelling()
-	sales, slowest := s.sales.since(began), time.Duration(0)
-	for _, sale := range sales {
-		slowest = max(slowest, sale.ended.Sub(sale.began))
+	for _, till := range s.sales.tills() {
+		s.wantNoRefusal(what, till, began)
 	}
-	refused := len(s.sales.refused(began))
-	s.logf("%s: %d of %d sales refused in %s; the slowest took %s", what, refused, len(sales),
-		time.Since(began).Round(time.Second), slowest.Round(10*time.Millisecond))
+}
+
+func (s *shop) wantNoRefusal(what string, till *salesLog, began time.Time) {
+	s.t.Helper()
+	refused := len(till.refused(began))
+	s.logf("%s: %d of %d sales at %s/sale refused in %s; the slowest took %s", what, refused, len(till.since(began)), till.prefix,
+		time.Since(began).Round(time.Second), till.slowest(began).Round(10*time.Millisecond))
 	if refused > 0 {
-		s.t.Errorf("%s refused sales: %v", what, s.sales.outages(began))
+		s.t.Errorf("%s refused sales at %s/sale: %v", what, till.prefix, till.outages(began))
 	}
 }
 
@@ -102,6 +106,47 @@ func (s *shop) drainNode() {
 		kubectl("uncordon", drained)
 	})
 	kubectl("delete", "poddisruptionbudget", "till")
+}
+
+// startPatientTill starts a till whose API waits 10 s for the database, and connects again if its connection breaks.
+// stop fails the test if one of its sales is lost.
+func (s *shop) startPatientTill() (till *salesLog, stop func()) {
+	s.t.Helper()
+	called, patient := time.Now(), *s
+	// Its numbers differ from those of any till before it.
+	patient.sales = s.sales.another("/patient", called.UnixMicro(), 12*time.Second)
+	end := patient.sales.start(s.t)
+	eventually(s.t, 2*time.Minute, "sales of the patient till", func() error { return patient.sales.selling(called) })
+	return patient.sales, func() {
+		patient.awaitSelling()
+		end()
+		patient.wantAllSales()
+	}
+}
+
+// withoutPatientRefusal is withoutRefusal for work that moves the database, which a client has to wait for.
+func (s *shop) withoutPatientRefusal(what string, work func()) {
+	s.t.Helper()
+	patient, stop := s.startPatientTill()
+	began := time.Now()
+	work()
+	stop()
+	s.wantNoRefusal(what, patient, began)
+}
+
+// drainDatabase drains the database's node, and returns when the database is ready on another.
+func (s *shop) drainDatabase() {
+	s.t.Helper()
+	db := s.databaseNode(s.nodes[0])
+	kubectl := func(args ...string) { s.on(s.others(db)[0], append([]string{"kubectl", "-n", "shop"}, args...)...) }
+	kubectl("create", "poddisruptionbudget", "till", "--selector", "app=till", "--min-available", "1") // both may be there
+	kubectl("drain", db.Hostname(), "--ignore-daemonsets")
+	kubectl("rollout", "status", "statefulset/db")
+	kubectl("uncordon", db.Hostname())
+	kubectl("delete", "poddisruptionbudget", "till")
+	if s.databaseNode(db) == db {
+		s.t.Fatalf("the drain has left the database on %s", db.Hostname())
+	}
 }
 
 // upgradeInTurn rolls a binary through the site that differs only by bytes after its end.

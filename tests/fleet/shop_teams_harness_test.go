@@ -84,7 +84,7 @@ func openTeamShop(t *testing.T, o shopOptions) *teamShop {
 	s := &teamShop{}
 	o.oneNode, o.tillHost, o.deploy = !o.threeServers, "till.test", s.deploy
 	openShop(t, o)
-	s.sales.patience.Store(int64(5 * time.Second)) // as the trade check has, since other shops share the machine
+	s.sales.setPatience(5 * time.Second) // as the trade check has, since other shops share the machine
 	// Only now, because a rollout that can halt would have waited for the site's first contact.
 	s.work.commit("Halt at a failure", s.edited("fleet.yaml", "strategy: {", "strategy: {halt: {failures: 1}, "))
 	s.release = s.work.push()

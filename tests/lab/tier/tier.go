@@ -41,6 +41,7 @@ const (
 	Firewalls
 	Gitea
 	Renovate
+	Restaurant
 	// FirstRelease to SixthRelease are binaries built from the Git history.
 	FirstRelease
 	SecondRelease
