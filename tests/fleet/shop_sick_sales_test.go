@@ -19,6 +19,8 @@ import (
 const (
 	// closedAfter is the gap between acknowledged sales from which the shop counts as closed.
 	closedAfter = 2 * time.Second
+	// usualTarget is the median that the benchmark should show. A slower case keeps its logs.
+	usualTarget = 12 * time.Second
 	// resumeTarget is how long single refusals still count as the outage, and not against the share afterwards.
 	resumeTarget = 30 * time.Second
 	// outageTail is how long refusals after an outage still belong to it: the nodes learn of a new pod one by one.

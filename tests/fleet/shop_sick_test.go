@@ -45,7 +45,7 @@ func (s *shop) runSickCase(c sickCase) {
 		s.t.Errorf("%s has not got the taint %s, so its return cannot be tested", r.node, unfitTaint)
 	}
 	s.logf("result %s %s on %s", map[bool]string{false: "ok", true: "FAIL"}[s.t.Failed()], c, r)
-	if s.t.Failed() || (r.resumed > resumeTarget && !c.incurable) {
+	if s.t.Failed() || (r.resumed > usualTarget && !c.incurable) {
 		description = p.describe(r)
 		s.keepLogs(description)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/tests/lab"
 )
 
@@ -52,6 +53,9 @@ func sicknesses() []sickness {
 	const megabytes = 1_000_000
 	drive := func(fault lab.DriveFault) func(*patient) { return func(p *patient) { p.setDrive(fault) } }
 	freeze := func(command *regexp.Regexp) func(*patient) { return func(p *patient) { p.freeze(command) } }
+	stutter := func(command *regexp.Regexp) func(*patient) {
+		return func(p *patient) { p.stutter(func() (func() error, error) { return p.node.FreezeCommand(command) }) }
+	}
 	shape := func(shape lab.Shape) func(*patient) {
 		return func(p *patient) { p.cause(p.node.ShapeLAN(shape), p.node.HealLAN) }
 	}
@@ -64,10 +68,11 @@ func sicknesses() []sickness {
 	powerOff := func(p *patient) { p.kill(p.node) }
 	nothing := func(*patient) []string { return nil } // the sickness passes by itself, or harms no sale
 	nodeOrPod := func(p *patient) []string { return []string{p.node.Hostname(), hogNamespace} }
-	lossy := lab.Quality{Loss: 0.3}
+	lossy, distant, narrow := lab.Quality{Loss: 0.3}, lab.Quality{Delay: 150 * time.Millisecond}, lab.Quality{MaxFrameBytes: 1300}
 	return []sickness{
 		{name: "disk-crawl", says: "disk is slow", begin: drive(lab.DriveFault{Flush: time.Second}), returnsAlone: true},
 		{name: "disk-hang", says: "disk is slow or hangs", begin: drive(lab.DriveFault{Hang: true}), answers: true},
+		{name: "disk-stutter", says: "disk is slow or hangs", begin: func(p *patient) { p.stutter(p.hangDrive) }},
 		{name: "disk-slow", begin: drive(lab.DriveFault{Flush: 200 * time.Millisecond}), names: nothing},
 		{name: "disk-errors", says: "returns errors", begin: func(p *patient) { p.setDrive(lab.DriveFault{Errors: true}); p.needsPowerCycle = true }},
 		{name: "disk-errors-no-replicator", says: "returns errors", begin: func(p *patient) {
@@ -80,12 +85,18 @@ func sicknesses() []sickness {
 		{name: "disk-inodes", says: "inodes", creeps: true, begin: func(p *patient) { p.keep(p.node.ExhaustInodes, p.node.FreeInodes) }, lasts: 45 * time.Second},
 
 		{name: "atoll-frozen", says: "atoll does not answer", begin: freeze(atollCommand)},
+		{name: "atoll-stutter", says: "atoll does not answer|answers too slowly|CPU", begin: stutter(atollCommand)},
 		{name: "atoll-crashloop", says: "atoll does not answer", begin: (*patient).crashRepeatedly, lasts: 50 * time.Second},
 		{name: "containerd-frozen", says: "container runtime", begin: freeze(containerdCommand)},
+		{name: "containerd-stutter", says: "container runtime", begin: stutter(containerdCommand)},
+		{name: "replicator-stutter", says: "replicat(or|ed volumes)", begin: stutter(replicatorCommand)},
 		{name: "replicator-frozen", says: "replicat(or|ed volumes)", begin: freeze(replicatorCommand), names: (*patient).namesWhileFrozen},
 		{name: "replicator-killed", begin: func(p *patient) { noError(p.t, p.node.KillCommand(replicatorCommand)) }, names: nothing},
 		{name: "cpu-throttled", says: "CPU", begin: (*patient).starveCPU, creeps: true},
+		{name: "memory-short", says: "memory|disk|CPU|load", begin: (*patient).thrash},
 
+		{name: "link-delay", says: "link is slow", begin: shape(lab.Shape{To: distant, From: distant})},
+		{name: "link-small-frames", says: "cable|link", begin: shape(lab.Shape{To: narrow, From: narrow})},
 		{name: "link-loss", says: "loses packets", begin: shape(lab.Shape{To: lossy, From: lossy})},
 		{name: "link-deaf", says: "cable", begin: shape(lab.Shape{To: lab.Quality{Loss: 1}}), hearsNobody: true, deaf: true},
 		{name: "link-flap", says: "cable", begin: (*patient).flap, lasts: 50 * time.Second, hearsNobody: true},
@@ -145,6 +156,43 @@ func (p *patient) repeat(period time.Duration, do func() error) {
 		}
 	})
 	p.stops = append(p.stops, stop, repeating.Wait)
+}
+
+// stutter has a fault for 2.5 s of every 3, until the cure.
+func (p *patient) stutter(begin func() (end func() error, err error)) {
+	const fit, period = 2500 * time.Millisecond, 3 * time.Second
+	ctx, stop := context.WithCancel(p.t.Context())
+	var stuttering sync.WaitGroup
+	stuttering.Go(func() {
+		for range loop.NowAndEvery(ctx, period) {
+			end, err := begin()
+			if err == nil {
+				retry.Sleep(ctx, fit)
+				err = end()
+			}
+			if err != nil {
+				p.t.Errorf("a fit: %v", err)
+			}
+		}
+	})
+	p.stops = append(p.stops, stop, stuttering.Wait)
+}
+
+func (p *patient) hangDrive() (end func() error, err error) {
+	return func() error { return p.node.SetDrive(lab.DriveFault{}) }, p.node.SetDrive(lab.DriveFault{Hang: true})
+}
+
+// thrash leaves the node too little memory for the files that it uses, which it must read again and again from a cheap disk.
+func (p *patient) thrash() {
+	p.setDrive(lab.DriveFault{BytesPerSecond: 20_000_000})
+	release, err := p.node.SqueezeMemory("", 48<<20)
+	p.cause(err, func() error {
+		hit, err := release()
+		if err == nil && !hit {
+			return errors.New("the node has never run out of memory")
+		}
+		return err
+	})
 }
 
 // keep takes again whatever the node frees on its disk.

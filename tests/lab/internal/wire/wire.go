@@ -22,6 +22,8 @@ type Quality struct {
 	Loss   float64       `json:"loss,omitempty"`   // share of frames, 0 to 1
 	// BitsPerSecond limits the rate; 0 does not. Up to queueBytes wait, what comes on top is lost.
 	BitsPerSecond int64 `json:"bitsPerSecond,omitempty"`
+	// MaxFrameBytes loses larger frames without notice, as a wrong MTU does; 0 does not.
+	MaxFrameBytes int `json:"maxFrameBytes,omitempty"`
 }
 
 // Check returns an error when the quality makes no sense.
@@ -153,7 +155,7 @@ func newLine(q Quality) *line { return &line{Quality: q} }
 
 // admit returns when a frame that was offered at now arrives, or false when it is lost.
 func (l *line) admit(now time.Time, size int) (due time.Time, ok bool) {
-	if l.Loss > 0 && rand.Float64() < l.Loss {
+	if (l.MaxFrameBytes > 0 && size > l.MaxFrameBytes) || (l.Loss > 0 && rand.Float64() < l.Loss) {
 		return time.Time{}, false
 	}
 	sent := now
