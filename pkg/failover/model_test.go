@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -194,7 +195,7 @@ func (m *model) ask(ctx context.Context, from, to *machine) (fitness.Answer, err
 		<-ctx.Done()
 		return fitness.Answer{}, ctx.Err()
 	case monitor == nil:
-		return fitness.Answer{}, errors.New("connection refused")
+		return fitness.Answer{}, syscall.ECONNREFUSED
 	}
 	return fitness.Answer{Report: monitor.Report(), Retransmitted: retransmitted}, nil
 }
@@ -251,7 +252,7 @@ func (m *model) newMonitor(x *machine, fence *failover.Fence) *fitness.Monitor {
 		}
 		return diskTrouble(faults{diskFails: f.diskFails})
 	}
-	replicator := &fitness.Check{Within: 2 * s, Late: fitness.Trouble{Cause: "its replicator hangs", Symptom: true}}
+	replicator := &fitness.Check{Within: fitness.SlowService, Late: fitness.Trouble{Cause: "its replicator hangs", Symptom: true}}
 	replicator.Work = func(ctx context.Context) fitness.Trouble {
 		m.await(ctx, x, func(f faults) bool { return f.replicatorFrozen })
 		return fitness.Trouble{}

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// contactWithin outlasts an election.
-	contactWithin = 4 * time.Second
+	// contactWithin is two questions. An election takes as long, but hinders all servers alike.
+	contactWithin = 2 * time.Second
 	// resumeWithin is how long a node that is in contact again may take to thaw its pods.
 	resumeWithin = 10 * time.Second
 )
