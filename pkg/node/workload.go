@@ -12,6 +12,7 @@ import (
 	"github.com/atollhq/atoll/pkg/host/machine"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
 	"github.com/atollhq/atoll/pkg/network/dns/clusterdns"
+	"github.com/atollhq/atoll/pkg/network/synrepeat"
 	"github.com/atollhq/atoll/pkg/node/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/layout"
 	"github.com/atollhq/atoll/pkg/runtime/shimgroups"
@@ -41,6 +42,7 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	n.advise(kills.Problems)
 	g.Add(kills)
 	n.addNetwork(g, api, site, unpacked)
+	g.Add(synrepeat.New(n.cfg.ClusterCIDR, n.log), run.Needs(site))
 	if err := n.addNetworkFilter(g, unpacked); err != nil {
 		return err
 	}

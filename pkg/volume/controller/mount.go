@@ -50,10 +50,12 @@ func (c *Controller) stage(ctx context.Context, id, path string, options []strin
 	if m, found, err := c.mountAt(ctx, id, path); err != nil || (found && !m.Broken) {
 		return err
 	}
+	began := time.Now()
 	e, err := c.awaitOwnership(ctx, id)
 	if err != nil {
 		return err
 	}
+	opening := time.Since(began)
 	request := supervisor.MountRequest{Volume: e.Record.ID, Dir: path, Options: options, Repair: e.Repair}
 	if !e.Record.Formatted {
 		request.Formatted = func(ctx context.Context) error {
@@ -76,7 +78,7 @@ func (c *Controller) stage(ctx context.Context, id, path string, options []strin
 	}
 	c.setFailure(e.Record.ID, nil)
 	c.ungrown.Delete(id)
-	c.log.Info("volume mounted", "volume", id)
+	c.log.Info("volume mounted", "volume", id, "took", time.Since(began).Round(time.Millisecond), "opening", opening.Round(time.Millisecond))
 	if err := openRoot(path); err != nil {
 		c.log.Warn("a new volume is writable by root only", "volume", id, "err", err)
 	}
