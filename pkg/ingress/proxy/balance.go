@@ -25,7 +25,7 @@ type backend struct {
 	route.Backend
 	endpoints []*endpoint
 	turn      atomic.Uint32
-	service   *service // nil for an import
+	service   *service // nil for an import, and may be for an invalid backend
 }
 
 func newBackend(spec route.Backend, endpoint func(netip.AddrPort) *endpoint) *backend {

@@ -4,8 +4,12 @@
 // started with, and sockets and backend connections outlive the swap, so a route change drops nothing. A listener accepts
 // connections only once it has a router.
 //
-// The package depends on the standard library and on password hashes alone, because it runs in the small atoll-ingress
-// binary.
+// A dead node's pods stay in the table for a while. The proxy avoids an endpoint whose kernel leaves packets unanswered
+// (connect.go), and holds requests while a backend's last pod is replaced (successor.go). It never repeats a request that
+// may have had an effect.
+//
+// The package depends on the standard library, lantcp and password hashes alone, because it runs in the small
+// atoll-ingress binary.
 package proxy
 
 import (

@@ -24,7 +24,7 @@ type service struct {
 
 func (c *compiler) backend(spec route.Backend) *backend {
 	b := newBackend(spec, c.endpoint)
-	if b.service = c.services[spec.Name]; b.service != nil {
+	if b.service = c.services[spec.Name]; b.service != nil || spec.Invalid {
 		return b
 	}
 	if b.service = c.previousServices[spec.Name]; b.service == nil {
