@@ -33,6 +33,11 @@ func TestADeadThirdCopyIsDroppedBeforeTheTimeout(t *testing.T) {
 			s.nodes["c"].cut.Store(true)
 			return background(func() error { return commit(a, blocks(64, 1), 0) })
 		},
+		"while the volume is idle": func(s *site, a *owner) <-chan error {
+			s.nodes["c"].cut.Store(true)
+			s.untilDroppedAsSilent(a, "c")
+			return background(func() error { return commit(a, blocks(64, 1), 0) })
+		},
 		"during its flush": func(s *site, a *owner) <-chan error {
 			s.slowDown("c", time.Hour)
 			done := background(func() error { return commit(a, blocks(64, 1), 0) })

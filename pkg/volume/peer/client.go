@@ -22,6 +22,8 @@ const (
 	// patience is how many timeouts a node that sends signs of life may take over one request. After that its disk
 	// has failed, or the network drops large packets only.
 	patience = 8
+	// signsPerTimeout is how many signs of life a node is asked to send within one timeout.
+	signsPerTimeout = 4
 )
 
 // ErrSlow means that a node answers, but takes too long over requests.
@@ -75,9 +77,9 @@ func (r Remote) greet(ctx context.Context, epoch uint64) (*client, Welcome, erro
 	if err != nil {
 		return nil, Welcome{}, err
 	}
-	c := &client{conn: conn, r: bufio.NewReader(conn), timeout: r.Timeout, sent: make(chan struct{}, 1)}
+	c := &client{conn: conn, r: bufio.NewReader(conn), timeout: r.Timeout, sent: make(chan struct{}, 1), began: time.Now()}
 	stop := context.AfterFunc(ctx, func() { hangUp(conn) })
-	w, err := c.greet(hello{Volume: r.Volume, Node: r.Node, Epoch: epoch, AliveMillis: r.Timeout.Milliseconds() / 4})
+	w, err := c.greet(hello{Volume: r.Volume, Node: r.Node, Epoch: epoch, AliveMillis: r.Timeout.Milliseconds() / signsPerTimeout})
 	if !stop() {
 		err = ctx.Err()
 	}
@@ -107,7 +109,8 @@ type client struct {
 	// These are for WatchSilence.
 	sent    chan struct{} // woken when bytes go to the socket
 	sending atomic.Bool   // a sender may be waiting for the socket
-	frames  atomic.Uint64 // received
+	began   time.Time
+	heard   atomic.Int64 // when the last frame came, as a time.Duration since began
 
 	mu          sync.Mutex
 	first, last *call // waiting for replies, which come in order
@@ -310,7 +313,7 @@ func (c *client) nextHeader() (h header, err error) {
 	if err != nil {
 		return h, err
 	}
-	c.frames.Add(1)
+	c.heard.Store(int64(time.Since(c.began)))
 	return c.in.read(c.r)
 }
 
