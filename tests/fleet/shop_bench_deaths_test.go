@@ -61,8 +61,8 @@ func (b restaurantBench) measureDeath(d death) {
 		b.busy(func() {
 			b.arrange(servers, victim)
 			b.awaitWhole()
-			b.restartLAN()
 		})
+		b.restartLAN()
 		b.awaitQuick(steady...)
 		b.alone(func() {
 			if measured = b.leader() == leader; measured {
