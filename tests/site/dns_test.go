@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miekg/dns"
+
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -89,7 +91,7 @@ func (a askers) want(t *testing.T, want map[string]string, pods ...string) {
 	}
 }
 
-// await wants 30 right answers in a row, so that both nodes have given some.
+// await wants 30 right answers in a row.
 func (a askers) await(t *testing.T, pod, name, address string) {
 	t.Helper()
 	eventually(t, time.Minute, name+" resolving", func(context.Context) (err error) {
@@ -98,6 +100,21 @@ func (a askers) await(t *testing.T, pod, name, address string) {
 		}
 		return err
 	})
+}
+
+// lookUpOnce asks the Service kube-dns from a node. Unlike a resolver, it never repeats a query.
+func lookUpOnce(ctx context.Context, n *lab.Node, name string) error {
+	conn, err := n.Dial(ctx, "udp", "10.43.0.10:53")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	client := dns.Client{Timeout: 20 * time.Second}
+	reply, _, err := client.ExchangeWithConnContext(ctx, new(dns.Msg).SetQuestion(dns.Fqdn(name), dns.TypeA), &dns.Conn{Conn: conn})
+	if err == nil && len(reply.Answer) == 0 {
+		err = fmt.Errorf("%s has no address: %s", name, dns.RcodeToString[reply.Rcode])
+	}
+	return err
 }
 
 func TestNamesInsideTheShop(t *testing.T) {
@@ -149,7 +166,32 @@ func TestNamesInsideTheShop(t *testing.T) {
 		wantField(t, n1, "kube-system", "endpointslice/kube-dns-n2", "{.endpoints[0].conditions.ready}", "true")
 		wantStatus(t, 30*time.Second, n2, "node n2 has no name server")
 		wantStatus(t, 30*time.Second, n1, "n2 has no name server")
-		a.await(t, "plain", lab.OutsideName, world.String())
+		eventually(t, time.Minute, "n2 resolving outside names", func(ctx context.Context) (err error) {
+			for i := 0; i < 30 && err == nil; i++ {
+				err = lookUpOnce(ctx, n2, lab.OutsideName)
+			}
+			return err
+		})
+	})
+	const inside = "kubernetes.default.svc.cluster.local"
+	t.Run("no lookup is lost while its node's atoll restarts", func(t *testing.T) {
+		ctx, restarted := within(t, 2*time.Minute, "the restart"), make(chan error, 1)
+		go func() { restarted <- errors.Join(n2.Restart(ctx), n2.WaitReady(ctx)) }()
+		for len(restarted) == 0 {
+			if err := lookUpOnce(ctx, n2, inside); err != nil {
+				t.Error(err)
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+		must(t, <-restarted)
+		wantField(t, n1, "kube-system", "endpointslice/kube-dns-n2", "{.endpoints[0].conditions.ready}", "true")
+	})
+	t.Run("no lookup goes to a silent node", func(t *testing.T) {
+		must(t, n2.CutLAN())
+		defer func() { must(t, n2.HealLAN()) }()
+		for range 30 {
+			must(t, lookUpOnce(t.Context(), n1, inside))
+		}
 	})
 	t.Run("search domains answer for every name", func(t *testing.T) {
 		must(t, n1.WriteFile("/etc/resolv.conf", fmt.Appendf(nil, "nameserver %s\nsearch %s %s\n", resolver, lab.EmptyDomain, lab.WildcardDomain), 0o644))
