@@ -10,6 +10,8 @@ const (
 	// computeSteps takes 20 ms on a Xeon core of 2 GHz.
 	computeSteps = 12_000_000
 	slowCompute  = 250 * time.Millisecond
+	// computeEvery keeps the check from adding much to the load that it measures.
+	computeEvery = 3 * time.Second
 	// busyAfterStart is how long a server that has started may keep its CPU busy with catching up.
 	busyAfterStart = 45 * time.Second
 )

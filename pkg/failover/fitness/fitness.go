@@ -79,7 +79,7 @@ type Tally struct {
 	// rest to Absent, since one absence may be a restart.
 	Late   time.Duration `json:"late,omitempty"`
 	Absent time.Duration `json:"absent,omitempty"`
-	// Excused is the time of announced restarts.
+	// Excused is the time of announced restarts, and what a server missed before its return to work.
 	Excused time.Duration `json:"excused,omitempty"`
 	// Strained is the time with answers that were neither prompt nor late.
 	Strained time.Duration `json:"strained,omitempty"`

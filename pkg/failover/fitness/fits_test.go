@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -37,6 +38,7 @@ type site struct {
 	sickAt   time.Time
 	ailments map[string]ailment
 	monitors map[string]*fitness.Monitor
+	aside    atomic.Bool // c
 }
 
 // newSite returns when the ailments begin, which is phase after a question.
@@ -78,7 +80,9 @@ func (s *site) newMonitor(name string) *fitness.Monitor {
 	own := s.ailments[name]
 	return fitness.NewMonitor(fitness.Config{
 		Self: name, Quorum: func() bool { return true }, Suspicion: func() fitness.Trouble { return fitness.Trouble{} },
-		Servers:  func() []fitness.Server { return []fitness.Server{{Name: "a", Leads: true}, {Name: "b"}, {Name: "c"}} },
+		Servers: func() []fitness.Server {
+			return []fitness.Server{{Name: "a", Leads: true}, {Name: "b"}, {Name: "c", Aside: s.aside.Load()}}
+		},
 		Disks:    check("disk", fitness.Disk("").Within, own.diskStops, own.diskFails),
 		Services: check("runtime", fitness.SlowService, own.runtimeStops, fits{}),
 		Ask:      func(ctx context.Context, server string) (fitness.Answer, error) { return s.ask(ctx, name, server) },
@@ -178,4 +182,18 @@ func TestShortOrCommonFitsImpairNobody(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAReturnDoesNotShiftSharedTroubleToAPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const s = time.Second
+		shared := fits{40 * s, 90 * s}
+		site := newSite(t, 0, map[string]ailment{"b": {runtimeStops: shared}, "c": {runtimeStops: once(40 * s)}})
+		site.aside.Store(true)
+		time.Sleep(80 * s)
+		site.aside.Store(false)
+		if server, standing := site.firstImpaired(95 * s); server != "" { // b has stalled again, for five seconds
+			t.Errorf("%s is impaired: %+v", server, standing)
+		}
+	})
 }

@@ -84,7 +84,11 @@ func (m *Monitor) Run(ctx context.Context, ready func()) error {
 	ready()
 	m.refresh()
 	for _, check := range m.hardware {
-		wg.Go(func() { check.repeat(ctx, flushEvery, m.active) })
+		every := computeEvery
+		if slices.Contains(m.cfg.Disks, check) {
+			every = flushEvery
+		}
+		wg.Go(func() { check.repeat(ctx, every, m.active) })
 	}
 	for _, check := range m.cfg.Services {
 		wg.Go(func() { check.repeat(ctx, checkEvery, m.serving) })
@@ -148,7 +152,8 @@ func (m *Monitor) refresh() map[*peer]string {
 			p = newPeer(now)
 		}
 		if m.server(s.Name).Aside && !s.Aside { // else one blip would add to the record for which it was set aside
-			p.answers, p.work = nil, nil
+			p.answers.forgive()
+			p.work.forgive()
 		}
 		p.expire(now)
 		peers[s.Name], names[p] = p, s.Name

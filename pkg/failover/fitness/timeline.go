@@ -51,6 +51,18 @@ func (t *timeline) set(at time.Time, to condition) {
 	}
 }
 
+// forgive keeps the past from counting against a server. It still excuses the others, which may have suffered with it.
+func (t timeline) forgive() {
+	for i, c := range t {
+		switch c.to {
+		case late, absent:
+			t[i].to = excused
+		case troubled:
+			t[i].to = hindered
+		}
+	}
+}
+
 // addTo adds the time between from and now to a tally.
 func (t timeline) addTo(tally *Tally, from, now time.Time) {
 	for i, c := range t {
