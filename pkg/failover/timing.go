@@ -31,8 +31,9 @@ const (
 	freshLease = 12 * time.Second
 	// longSilence is longer than atoll takes to start again, as it does on a new address.
 	longSilence = 3 * time.Minute
-	// hungAfter is how long a replicator must hang beside a silent atoll before the machine counts as silent.
-	hungAfter = 5 * time.Second
+	// hungAfter is how long a replicator must hang beside a silent atoll before the machine counts as silent. One stall of
+	// that length, as in swapping, moves nothing.
+	hungAfter = 8 * time.Second
 	// steadyAfter outlasts the seconds in which a restarted switch has opened only some of its ports.
 	steadyAfter = time.Minute
 )
