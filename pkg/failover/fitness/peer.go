@@ -202,7 +202,7 @@ func (p *peer) cause(now time.Time, recent Tally) Trouble {
 		return symptom("its network link loses packets", "replace its cable, and try another port of the switch")
 	case recent.Late >= negligible && now.Sub(p.delayAt) < recentWindow/2:
 		return symptom("its network link is slow", "check its speed with `ethtool`, and what else uses it; replace its cable, and try another port of the switch")
-	case recent.Hindered > recent.missed():
+	case recent.Hindered > troubleFactor*recent.missed(): // an atoll that stutters also reports symptoms
 		return p.trouble
 	case answering && recent.Absent+recent.Excused == 0 && now.Sub(p.downAt) > recentWindow:
 		return symptom("it answers too slowly", "check its CPU load, temperature and memory, and then its link")
