@@ -53,7 +53,8 @@ func TestShopBenchmark(t *testing.T) {
 	var shops sync.WaitGroup
 	sideBySide := func(name string, measure func(t *testing.T, binary, column string)) {
 		for i, binary := range binaries {
-			shops.Go(func() { t.Run(name, func(t *testing.T) { measure(t, binary, b.columns[i]) }) })
+			// A repeated name would get a "#", which the hub's data directory must not contain.
+			shops.Go(func() { t.Run(fmt.Sprint(name, "-", i+1), func(t *testing.T) { measure(t, binary, b.columns[i]) }) })
 		}
 	}
 	if wanted("node", "leader", "follower", "drain", "host") {
