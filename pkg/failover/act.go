@@ -40,30 +40,56 @@ func (c *Controller) do(ctx context.Context, t task, node *corev1.Node) error {
 	if !t.unroute && !t.giveUp && m.mark.Order.ID == "" {
 		return nil
 	}
-	// All at once, so that a request which waits for a webhook holds up no other.
-	var writes []func() error
+	var claimed, rest, unready []func() error
 	if t.unroute && t.giveUp {
-		writes = append(writes, func() error { return c.markUnknown(ctx, node.Name) })
+		rest = append(rest, func() error { return c.markUnknown(ctx, node.Name) })
 	}
 	pods, _ := c.pods.List(labels.Everything()) // listers do not fail
 	for _, p := range pods {
 		if p.Spec.NodeName != node.Name {
 			continue
 		}
-		if remove, atOnce := m.removes(p, t.giveUp); remove {
-			writes = append(writes, func() error { return c.remove(ctx, p, atOnce) })
+		if remove, atOnce := m.removes(p, t.giveUp); remove && hasClaim(p) {
+			claimed = append(claimed, func() error { return c.remove(ctx, p, atOnce) })
+		} else if remove {
+			rest = append(rest, func() error { return c.remove(ctx, p, atOnce) })
 		}
 		if t.unroute && podutils.IsPodReady(p) {
-			writes = append(writes, func() error { return c.markNotReady(ctx, p) })
+			unready = append(unready, func() error { return c.markNotReady(ctx, p) })
 		}
 	}
-	errs := make([]error, len(writes))
-	var wg sync.WaitGroup
-	for i, write := range writes {
-		wg.Go(func() { errs[i] = write() })
+	// A database takes longest to replace, and has no second pod. Pods that are gone by the end need no mark.
+	return inTurn(claimed, rest, unready)
+}
+
+func hasClaim(p *corev1.Pod) bool {
+	return slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil })
+}
+
+// inTurn makes the writes of each group at once. A group waits for the one before, but only briefly, because a webhook
+// can hold a write up.
+func inTurn(groups ...[]func() error) error {
+	const headStart = 300 * time.Millisecond
+	var all sync.WaitGroup
+	errs := make([][]error, len(groups))
+	for g, writes := range groups {
+		errs[g] = make([]error, len(writes))
+		done := make(chan struct{})
+		all.Go(func() {
+			defer close(done)
+			var group sync.WaitGroup
+			for i, write := range writes {
+				group.Go(func() { errs[g][i] = write() })
+			}
+			group.Wait()
+		})
+		select {
+		case <-done:
+		case <-time.After(headStart):
+		}
 	}
-	wg.Wait()
-	return errors.Join(errs...)
+	all.Wait()
+	return errors.Join(slices.Concat(errs...)...)
 }
 
 // removes says whether a pod must leave a node with these marks, and whether without waiting for the node's kubelet.

@@ -1,8 +1,11 @@
 package failover
 
 import (
+	"errors"
 	"log/slog"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -35,4 +38,22 @@ func TestAnInterruptedDeletionIsRepeated(t *testing.T) {
 	if err != nil || len(left.Items) > 0 {
 		t.Errorf("the pod is still there, or: %v", err)
 	}
+}
+
+func TestAWriteThatHangsDelaysTheNextGroupOnlyBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, timedOut := time.Now(), errors.New("the webhook does not answer")
+		var starts [3]time.Duration
+		write := func(i int, takes time.Duration, err error) []func() error {
+			return []func() error{func() error {
+				starts[i] = time.Since(began)
+				time.Sleep(takes)
+				return err
+			}}
+		}
+		err := inTurn(write(0, 50*time.Millisecond, nil), nil, write(1, writeTimeout, timedOut), write(2, time.Millisecond, nil))
+		if starts != [...]time.Duration{0, 50 * time.Millisecond, 350 * time.Millisecond} || !errors.Is(err, timedOut) {
+			t.Errorf("the groups have started after %v, with the result %v", starts, err)
+		}
+	})
 }

@@ -179,6 +179,12 @@ func (f *Fence) Steady() bool {
 	return f.cfg.Quick != nil && f.cfg.Quick() && s.isSteady()
 }
 
+// Heard reports whether a majority of the voters has answered this server's heartbeats just now.
+func (f *Fence) Heard() bool {
+	s := f.snapshot()
+	return !s.beatsBroken()
+}
+
 func (s *fenceState) isSteady() bool { return !s.beatsBroken() && time.Since(s.steady) >= steadyAfter }
 
 // watch keeps the promise, on a timer of its own.

@@ -96,7 +96,7 @@ func sicknesses() []sickness {
 		{name: "memory-short", says: "memory|disk|CPU|load", begin: (*patient).thrash},
 
 		{name: "link-delay", says: "link is slow", begin: shape(lab.Shape{To: distant, From: distant})},
-		{name: "link-small-frames", says: "cable|link", begin: shape(lab.Shape{To: narrow, From: narrow}), hearsNobody: true},
+		{name: "link-small-frames", says: "cable|link", begin: shape(lab.Shape{To: narrow, From: narrow})},
 		{name: "link-loss", says: "loses packets", begin: shape(lab.Shape{To: lossy, From: lossy})},
 		{name: "link-deaf", says: "cable", begin: shape(lab.Shape{To: lab.Quality{Loss: 1}}), hearsNobody: true, deaf: true},
 		{name: "link-flap", says: "cable", begin: (*patient).flap, lasts: 50 * time.Second, hearsNobody: true},

@@ -200,6 +200,11 @@ func (f *Fitness) Unfit() bool {
 	return f.Trouble().Definite() || f.aside(f.cfg.Node) || f.Standings()[f.cfg.Node].Unfit
 }
 
+// QuorumInReach also counts heartbeats, which are small enough for a link that drops large frames.
+func (f *Fitness) QuorumInReach() bool {
+	return f.Monitor.QuorumInReach() || (len(*f.members.Load()) > 1 && f.cfg.Fence.Heard())
+}
+
 // Sickness says what ails a server. A server that is dead has none.
 func (f *Fitness) Sickness(server string) trade.Sickness {
 	standing := f.Standings()[server]
