@@ -26,7 +26,9 @@ const (
 	// A witness's answer shows the silence only up to its question, so questions are more frequent while one has just begun.
 	hurriedEvery = 50 * time.Millisecond
 	hurriedFor   = 10 * time.Second
-	timeout      = time.Second
+	// timeout keeps the connection to a voter that is merely busy, since a new one would cost both even more.
+	timeout      = 4 * time.Second
+	afterFailure = time.Second
 	freshFor     = time.Second
 	// regroupFor lets every server learn of new voters. Until then one may renew its lease with former ones.
 	regroupFor = time.Minute
@@ -146,7 +148,7 @@ func (h *Heartbeat) beat(ctx context.Context, voter string) {
 		within, cancel := context.WithTimeout(ctx, timeout)
 		answer, err := h.cfg.Send(within, voter)
 		cancel()
-		pause := timeout
+		pause := afterFailure
 		if err == nil {
 			var renewed time.Time
 			renewed, pause = h.note(voter, sent, answer)

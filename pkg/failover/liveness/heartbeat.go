@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"time"
 
 	"github.com/atollhq/atoll/pkg/datastore"
 	"github.com/atollhq/atoll/pkg/failover"
@@ -66,6 +67,9 @@ func (h *Heartbeat) send(ctx context.Context, voter string) (answer heartbeat.An
 	return answer, err
 }
 
+// unacknowledgedFor ends a connection whose peer's kernel is silent, because TCP's pauses grow and would outlast a cut.
+const unacknowledgedFor = time.Second
+
 // retransmitEarly ignores errors, because the connection works without the options too.
 func retransmitEarly(info httptrace.GotConnInfo) {
 	secure, ok := info.Conn.(*tls.Conn)
@@ -74,7 +78,7 @@ func retransmitEarly(info httptrace.GotConnInfo) {
 	}
 	if tcp, ok := secure.NetConn().(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {
-			_ = lantcp.Control(0)("", "", raw)
+			_ = lantcp.Control(unacknowledgedFor)("", "", raw)
 		}
 	}
 }
