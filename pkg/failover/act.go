@@ -49,7 +49,7 @@ func (c *Controller) do(ctx context.Context, t task, node *corev1.Node) error {
 		if p.Spec.NodeName != node.Name {
 			continue
 		}
-		if remove, atOnce := m.removes(p, t.giveUp); remove && hasClaim(p) {
+		if remove, atOnce := m.removes(p, t); remove && hasClaim(p) {
 			claimed = append(claimed, func() error { return c.remove(ctx, p, atOnce) })
 		} else if remove {
 			rest = append(rest, func() error { return c.remove(ctx, p, atOnce) })
@@ -93,13 +93,16 @@ func inTurn(groups ...[]func() error) error {
 }
 
 // removes says whether a pod must leave a node with these marks, and whether without waiting for the node's kubelet.
-func (m marks) removes(p *corev1.Pod, silent bool) (remove, atOnce bool) {
+func (m marks) removes(p *corev1.Pod, t task) (remove, atOnce bool) {
 	_, static := p.Annotations[corev1.MirrorPodAnnotationKey]
 	stopped := m.vacated && slices.Contains(m.mark.Order.Pods, string(p.UID))
-	if m.out && silent && !static && !scheduling.TolerationsTolerateTaint(klog.Background(), p.Spec.Tolerations, new(lostTaint()), false) {
+	if m.out && t.giveUp && !static && !scheduling.TolerationsTolerateTaint(klog.Background(), p.Spec.Tolerations, new(lostTaint()), false) {
 		stopped = true
 	}
 	leaves := slices.Contains(m.mark.Leaving, string(p.UID))
+	if leaves && t.overdue && !hasClaim(p) { // a foreign volume would be taken from under a pod that may still write
+		stopped = true
+	}
 	if grace := p.DeletionGracePeriodSeconds; grace != nil && *grace == 0 {
 		// The API server deletes a pod in two writes. If the request ends between them, only the kubelet or another
 		// request finishes it, and this node's kubelet may be gone.

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
@@ -37,6 +38,25 @@ func TestAnInterruptedDeletionIsRepeated(t *testing.T) {
 	left, err := client.CoreV1().Pods("shop").List(t.Context(), metav1.ListOptions{})
 	if err != nil || len(left.Items) > 0 {
 		t.Errorf("the pod is still there, or: %v", err)
+	}
+}
+
+func TestAPodThatLingersOnASickServerIsGivenUp(t *testing.T) {
+	m := marks{aside: true, mark: unfit.Mark{Order: fitness.Order{ID: "1"}, Leaving: []string{"redis", "archive"}}}
+	claim := []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}}}}
+	for _, row := range []struct {
+		uid      types.UID
+		volumes  []corev1.Volume
+		orderAge time.Duration
+		want     bool
+	}{{"redis", nil, leaveWithin - 1, false}, {"redis", nil, leaveWithin, true}, {"archive", claim, time.Hour, false}, {"daemon", nil, time.Hour, false}} {
+		pod := &corev1.Pod{Spec: corev1.PodSpec{Volumes: row.volumes}, ObjectMeta: metav1.ObjectMeta{
+			UID: row.uid, DeletionTimestamp: new(metav1.Now()), DeletionGracePeriodSeconds: new(int64(30)),
+		}}
+		tasks, _ := decide(site{leading: true, quorum: true}, []node{{marks: m, history: history{orderAge: row.orderAge}}})
+		if remove, atOnce := m.removes(pod, tasks[0]); (remove && atOnce) != row.want {
+			t.Errorf("%s after %s: removed %t, at once %t", row.uid, row.orderAge, remove, atOnce)
+		}
 	}
 }
 

@@ -20,6 +20,8 @@ type task struct {
 	step step
 	// unroute takes the node's pods out of their Services. giveUp also has Kubernetes evict them.
 	unroute, giveUp bool
+	// overdue ends the wait for the pods that were asked to leave a sick server.
+	overdue bool
 }
 
 // decide returns the tasks, and why nothing is done about nodes that look dead. Nothing is done without the lead and a
@@ -45,6 +47,7 @@ func decide(s site, nodes []node) (tasks []task, held string) {
 			}
 		}
 		t := task{node: n.name, step: n.step(o), unroute: n.silent() && n.ready != corev1.ConditionUnknown}
+		t.overdue = n.mark.Order.ID != "" && n.orderAge >= leaveWithin
 		t.giveUp = n.silent() && (o.mayGiveUp || n.removed)
 		nodes[i].aside = n.aside || t.step.to.aside // or the next server could be set aside in the same round
 		tasks = append(tasks, t)

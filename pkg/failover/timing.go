@@ -34,6 +34,8 @@ const (
 	// hungAfter is how long a replicator must hang beside a silent atoll before the machine counts as silent. One stall of
 	// that length, as in swapping, moves nothing.
 	hungAfter = 8 * time.Second
+	// leaveWithin is how long a pod of a sick server may take to stop. Its clients may hang until it is given up.
+	leaveWithin = 3 * time.Second
 	// steadyAfter outlasts the seconds in which a restarted switch has opened only some of its ports.
 	steadyAfter = time.Minute
 )

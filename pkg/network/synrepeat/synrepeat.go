@@ -5,16 +5,15 @@
 // retransmission, with a second SYN-ACK, which leaves one in 28.
 //
 // The kernel does all of it. A SYN that is retransmitted turns the copies on for five minutes, so a sound LAN carries none.
-// The table belongs to a netlink socket: it vanishes with the process, and other programs cannot change or flush it.
 package synrepeat
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/google/nftables"
@@ -23,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/network/nftable"
 )
 
 const (
@@ -40,11 +40,9 @@ const (
 // New returns the component. pods is the range of the whole cluster.
 func New(pods netip.Prefix, log *slog.Logger) run.Component {
 	return run.Func("syn-repeat", func(ctx context.Context, ready func()) error {
-		conn, err := nftables.New(nftables.AsLasting())
-		if err == nil {
-			defer func() { _ = conn.CloseLasting() }() // the descriptor is released in any case
-			err = install(conn, pods)
-		}
+		ready = sync.OnceFunc(ready)
+		rules := func(conn *nftables.Conn, table *nftables.Table) error { return fill(conn, table, pods) }
+		err := nftable.Keep(ctx, TableName, "SYNs to other nodes are sent twice while packets get lost, made by atoll", rules, ready)
 		if err != nil { // such as a kernel without CONFIG_NFT_DUP_IPV4
 			log.Info("connections between pods will be slower while the LAN loses packets", "err", err)
 		}
@@ -54,17 +52,13 @@ func New(pods netip.Prefix, log *slog.Logger) run.Component {
 	})
 }
 
-// install writes these rules for a SYN to the pod range that leaves by another link than a pod's or lo:
+// fill adds these rules for a SYN to the pod range that leaves by another link than a pod's or lo:
 //
 //	ct status confirmed update @lossy { ip protocol }
 //	ip protocol @lossy dup to ip daddr
 //
 // They follow source NAT. The copy is not tracked, so it is neither translated again nor taken for a retransmission.
-func install(conn *nftables.Conn, pods netip.Prefix) error {
-	table := conn.AddTable(&nftables.Table{
-		Family: nftables.TableFamilyIPv4, Name: TableName, Flags: nftables.TableFlagOwner,
-		Comment: "SYNs to other nodes are sent twice while packets get lost, made by atoll",
-	})
+func fill(conn *nftables.Conn, table *nftables.Table, pods netip.Prefix) error {
 	lossy := &nftables.Set{Table: table, Name: "lossy", KeyType: nftables.TypeInetProto, Dynamic: true, HasTimeout: true, Timeout: lossyFor}
 	err := conn.AddSet(lossy, nil)
 	chain := conn.AddChain(&nftables.Chain{
@@ -88,7 +82,7 @@ func install(conn *nftables.Conn, pods netip.Prefix) error {
 		toOtherNode,
 		[]expr.Any{protocol, &expr.Lookup{SourceRegister: 1, SetName: lossy.Name, SetID: lossy.ID}, destination, &expr.Dup{RegAddr: 1}},
 	)})
-	return errors.Join(err, conn.Flush())
+	return err
 }
 
 func masked(load expr.Any, mask, want []byte) []expr.Any {

@@ -32,6 +32,7 @@ func TestSYNsAreSentTwiceOnceOneWasLost(t *testing.T) {
 	go func() { ended <- node.Do(func() error { return component.Run(ctx, func() { close(ready) }) }) }()
 	<-ready
 	netnstest.New(t, "rebooted").NFT(node.NFT("list ruleset")) // administrators save their firewalls in this way
+	node.NFT("flush ruleset\n" + node.NFT("list ruleset"))
 
 	// connect returns the number of SYNs that five connections have sent over a LAN with the given fault.
 	connect := func(fault string) string {

@@ -20,10 +20,10 @@ const writersAfter = 400 * time.Millisecond
 type Leadership struct {
 	store *datastore.Store
 
-	mu      sync.Mutex
-	term    uint64
-	since   time.Time
-	sole    bool // it was the only voter when it began to lead
+	mu    sync.Mutex
+	term  uint64
+	since time.Time
+	sole  bool // it was the only voter when it began to lead
 }
 
 // NewLeadership follows the leader of store.

@@ -2,10 +2,8 @@
 //
 // A lookup that crosses the LAN can be lost or meet a dead node, and either costs a resolver five seconds. So a rule
 // ahead of kube-proxy's translates the address of kube-dns to the node's own server. Without that rule, kube-proxy spreads
-// lookups over the ready nodes. The kernel withdraws it unaided:
-//
-//   - The table belongs to a netlink socket, and vanishes when the process ends. Other programs cannot change or flush it.
-//   - The rule needs an element of a set, which expires unless a reply of the server renews it. A frozen server sends none.
+// lookups over the ready nodes. The kernel withdraws it unaided: the rule needs an element of a set, which expires
+// unless a reply of the server renews it. A server that is frozen or has crashed sends none.
 //
 // Renewing the element by transactions instead would make every other reader of nftables start again each time.
 package localdns
@@ -15,10 +13,14 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"sync"
 	"time"
+
+	"github.com/google/nftables"
 
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/network/nftable"
 )
 
 const (
@@ -58,11 +60,16 @@ func (r Route) Run(ctx context.Context, ready func()) error {
 		return fmt.Errorf("reach the node's DNS server: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
-	remove, err := install(r.Service, server)
-	if err != nil {
-		return fmt.Errorf("write nftables table %s: %w", TableName, err)
-	}
-	defer remove()
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	asking.Go(func() { ask(ctx, conn) })
+	rules := func(conn *nftables.Conn, table *nftables.Table) error { return fill(conn, table, r.Service, server) }
+	return nftable.Keep(ctx, TableName, "lookups go to this node's DNS server, made by atoll", rules, func() {})
+}
+
+func ask(ctx context.Context, conn net.Conn) {
 	// The server refuses a header without a question before any plugin could log it.
 	var header, reply [12]byte
 	for range loop.NowAndEvery(ctx, askEvery) {
@@ -71,5 +78,4 @@ func (r Route) Run(ctx context.Context, ready func()) error {
 			_, _ = conn.Read(reply[:])
 		}
 	}
-	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -99,6 +98,8 @@ func TestLookupsStayOnTheNodeWhileItsServerAnswers(t *testing.T) {
 	}
 	reaches("at first", own)
 	netnstest.New(t, "rebooted").NFT(node.NFT("list ruleset")) // administrators save their firewalls in this way
+	node.NFT("flush ruleset\n" + node.NFT("list ruleset"))
+	reaches("after a reload", own)
 	node.NFT("flush ruleset\n" + kubeProxy)
 	reaches("after a flush", own)
 	checktest.NoError(t, atoll.Process.Signal(syscall.SIGSTOP))
@@ -108,10 +109,5 @@ func TestLookupsStayOnTheNodeWhileItsServerAnswers(t *testing.T) {
 
 	checktest.NoError(t, atoll.Process.Kill())
 	_ = atoll.Wait() // reports the signal
-	if server := answeredBy(pod, "udp"); server != other {
-		t.Errorf("the first lookup after a crash was answered by %v", server)
-	}
-	if tables := node.NFT("list tables"); strings.Contains(tables, localdns.TableName) {
-		t.Errorf("the crash has left %s", tables)
-	}
+	reaches("after a crash", other)
 }

@@ -2,7 +2,6 @@ package localdns
 
 import (
 	"encoding/binary"
-	"errors"
 	"net/netip"
 	"slices"
 
@@ -17,23 +16,13 @@ const (
 	sourcePort, destinationPort       = 0, 2
 )
 
-// install writes the table, which lasts until remove is called or the process ends. It is not written with the program
-// nft, whose socket would be the owner. The rules are:
+// fill adds these rules:
 //
 //	chain replies:             ip saddr SERVER udp sport 53 update @answering { udp sport }
 //	chains prerouting, output: ip daddr SERVICE udp|tcp dport @answering dnat to SERVER
-func install(service, server netip.Addr) (remove func(), err error) {
-	conn, err := nftables.New(nftables.AsLasting())
-	if err != nil {
-		return nil, err
-	}
-	remove = func() { _ = conn.CloseLasting() } // the descriptor is released in any case
-	table := conn.AddTable(&nftables.Table{
-		Family: nftables.TableFamilyIPv4, Name: TableName, Flags: nftables.TableFlagOwner,
-		Comment: "lookups go to this node's DNS server, made by atoll",
-	})
+func fill(conn *nftables.Conn, table *nftables.Table, service, server netip.Addr) error {
 	answering := &nftables.Set{Table: table, Name: "answering", KeyType: nftables.TypeInetService, Dynamic: true, HasTimeout: true, Timeout: trustFor}
-	err = conn.AddSet(answering, nil)
+	err := conn.AddSet(answering, nil)
 
 	replies := conn.AddChain(&nftables.Chain{
 		Table: table, Name: "replies", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityRaw,
@@ -61,11 +50,7 @@ func install(service, server netip.Addr) (remove func(), err error) {
 			)})
 		}
 	}
-	if err := errors.Join(err, conn.Flush()); err != nil {
-		remove()
-		return nil, err
-	}
-	return remove, nil
+	return err
 }
 
 func matchAddress(offset uint32, address netip.Addr) []expr.Any {
