@@ -23,7 +23,7 @@ var leaves = []string{
 	"pkg/failover/fitness", "pkg/failover/fitness/unfit", "pkg/failover/podfreezer",
 	"pkg/host/daemon",
 	"pkg/images/registries",
-	"pkg/network/lantcp", "pkg/network/peers", "pkg/network/peers/peercert", "pkg/network/podprobe",
+	"pkg/network/lantcp", "pkg/network/nftable", "pkg/network/peers", "pkg/network/peers/peercert", "pkg/network/podprobe",
 	"pkg/network/ports", "pkg/network/resolvconf",
 	"pkg/security/siteca",
 	"pkg/status",
