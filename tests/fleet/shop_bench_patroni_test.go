@@ -99,7 +99,7 @@ func (p *patroniShop) startServer(n *lab.Node) {
 		p.t.Fatal("PostgreSQL is missing: scripts/deps test")
 	}
 	config := fmt.Sprintf(patroniConfig, n.Hostname(), n.Address(), "/srv", programs[len(programs)-1])
-	p.boot(n, map[string]string{"patroni.yml": config}, fmt.Sprintf(`rm -f pg/postmaster.pid
+	p.boot(n, map[string]string{"patroni.yml": config}, fmt.Sprintf(`rm -f pg/postmaster.pid .s.PGSQL.*
 		/mnt/usr/bin/etcd --name %[1]s --initial-cluster %[3]s --listen-peer-urls http://%[2]s:2380 --initial-advertise-peer-urls http://%[2]s:2380 \
 			--listen-client-urls http://%[2]s:2379 --advertise-client-urls http://%[2]s:2379 &
 		/mnt/usr/bin/python3 /mnt/usr/bin/patroni patroni.yml`, n.Hostname(), n.Address(), strings.Join(members, ",")))
