@@ -12,7 +12,8 @@ const (
 	slowCompute  = 250 * time.Millisecond
 	// computeEvery keeps the check from adding much to the load that it measures.
 	computeEvery = 3 * time.Second
-	// busyAfterStart is how long a server that has started may keep its CPU busy with catching up.
+	// busyAfterStart is how long a server that has started, or has begun to lead, may keep its CPU busy with catching up.
+	// Blaming a new leader for that would pass the lead, and the load, from one server to the next.
 	busyAfterStart = 45 * time.Second
 )
 
@@ -56,7 +57,7 @@ func (m *Monitor) suspectsCPU() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	if !m.started || now.Sub(m.startedAt) < busyAfterStart {
+	if !m.started || now.Sub(m.startedAt) < busyAfterStart || now.Sub(m.ledAt) < busyAfterStart {
 		return false
 	}
 	for _, p := range m.peers {

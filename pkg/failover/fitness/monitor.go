@@ -60,7 +60,7 @@ type Monitor struct {
 	quorum            bool
 	peers             map[string]*peer
 	started, stopping bool
-	startedAt         time.Time
+	startedAt, ledAt  time.Time
 	stopped           string
 }
 
@@ -141,6 +141,9 @@ func (m *Monitor) refresh() map[*peer]string {
 	defer m.mu.Unlock()
 	now, names, peers := time.Now(), map[*peer]string{}, map[string]*peer{}
 	for _, s := range servers {
+		if s.Name == m.cfg.Self && s.Leads && !m.server(s.Name).Leads {
+			m.ledAt = now
+		}
 		if s.Name == m.cfg.Self && quorum {
 			m.accept(s.Order)
 		}
