@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"net/netip"
 	"time"
 
 	"github.com/atollhq/atoll/internal/run"
@@ -38,7 +39,13 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	g.Add(n.vip.Component(cfg, n.log), run.Needs(store), run.Restartable())
 	n.trouble(func() []error { return n.vip.NetworkProblems(site.leads.Leads) })
 	g.Add(n.vip.NetworksComponent(cfg, n.networks.Own, n.log), run.Needs(store), run.Restartable())
-	clients := podconn.NewClients(n.vip.Held, podconn.ToServers(n.peers), n.log)
+	clients := podconn.NewClients(func() map[netip.Addr]time.Time {
+		// A holder without quorum may only be deaf. Its packets would draw the clients' ARP entries to it.
+		if !site.leads.Leads() {
+			return nil
+		}
+		return n.vip.Held()
+	}, podconn.ToServers(n.peers), n.log)
 	n.peers.Handle("PUT "+podconn.ClientsPath, peers.PodServers, peers.JSON(clients.Receive))
 	g.Add(clients, run.Restartable())
 	nodes := n.informers.Core().V1().Nodes().Lister()

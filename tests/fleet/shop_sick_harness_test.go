@@ -124,11 +124,11 @@ func isUnfit(node *corev1.Node) bool {
 func (s *shop) readmit(n *lab.Node) error { return s.editNode(n, removeUnfitTaints) }
 
 func removeUnfitTaints(node *corev1.Node) (changed bool) {
-	unfit := isUnfit(node)
+	before := len(node.Spec.Taints)
 	node.Spec.Taints = slices.DeleteFunc(node.Spec.Taints, func(t corev1.Taint) bool {
 		return t.Key == unfitTaint || t.Key == corev1.TaintNodeOutOfService
 	})
-	return unfit
+	return len(node.Spec.Taints) < before
 }
 
 // holders returns the nodes whose kernels have the virtual IP.
