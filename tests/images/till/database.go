@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -18,7 +20,7 @@ type database struct {
 	table, column string
 	// connect returns a connection, and the function that ends its use.
 	connect func(context.Context) (*pgconn.PgConn, func(), error)
-	// repeats says that a statement is sent again if its connection breaks. An error of connect is always final.
+	// repeats says that a statement is sent again if its connection breaks, also during the login. A refusal is final.
 	repeats bool
 }
 
@@ -54,6 +56,9 @@ func (d database) query(ctx context.Context, sql string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	conn, release, err := d.connect(ctx)
+	if d.repeats && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.ErrUnexpectedEOF)) {
+		return d.query(ctx, sql)
+	}
 	if err != nil {
 		return "", err
 	}
