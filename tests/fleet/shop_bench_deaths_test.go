@@ -58,26 +58,20 @@ func (b restaurantBench) measureDeath(d death) {
 		if d.serves {
 			servers = victim
 		}
-		b.busy(func() {
-			b.arrange(servers, victim)
-			b.awaitWhole()
-		})
+		b.arrange(servers, victim)
+		b.awaitWhole()
 		b.restartLAN()
 		b.awaitQuick(steady...)
-		b.alone(func() {
-			if measured = b.leader() == leader; measured {
-				hung = b.observeDeath(d, victim)
-			}
-		})
-	}
-	b.busy(func() {
-		b.wantAllSales()
-		b.stopLAN()
-		if hung > 0 {
-			b.on(b.others(victim)[0], "kubectl", "-n", "shop", "delete", "pods", "-l", "app=orders", "--wait=false")
+		if measured = b.leader() == leader; measured {
+			hung = b.observeDeath(d, victim)
 		}
-		b.revive(victim)
-	})
+	}
+	b.wantAllSales()
+	b.stopLAN()
+	if hung > 0 {
+		b.on(b.others(victim)[0], "kubectl", "-n", "shop", "delete", "pods", "-l", "app=orders", "--wait=false")
+	}
+	b.revive(victim)
 }
 
 // observeDeath returns how many calls and clients of the order API hang afterwards.
@@ -173,10 +167,9 @@ func (b restaurantBench) measureMove(title string, work func()) {
 func (b restaurantBench) measureDrain() {
 	b.awaitPods()
 	b.awaitWhole()
-	b.alone(func() { b.measureMove("A drain moves the database", b.drainDatabase) })
+	b.measureMove("A drain moves the database", b.drainDatabase)
 }
 
-// measureHostUpdate takes minutes, and does not ask for the machine alone.
 func (b restaurantBench) measureHostUpdate() {
 	b.awaitPods()
 	b.awaitWhole()

@@ -177,8 +177,5 @@ func (p *patroniShop) measureDeath(b *shopBench) {
 	b.record("Patroni's primary dies, s", "Patroni", []milestone{
 		{"**the reconnecting till sells**", resumed.Sub(fault).Seconds()}, {"acknowledged sales lost, count", float64(len(lost))},
 	})
-	b.busy(func() {
-		p.startServer(primary)
-		time.Sleep(5 * time.Second) // the start's work; then it mostly waits
-	})
+	p.startServer(primary)
 }

@@ -5,17 +5,13 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 )
 
-// shopBench is what the shops of one run of the benchmark share: the machine, and the results.
+// shopBench has the results of one run of the benchmark.
 type shopBench struct {
-	machine sync.RWMutex
 	columns []string // the first is compared with the second
 	file    string   // always has the tables so far
-
-	mu      sync.Mutex
 	results []shopResult
 }
 
@@ -25,24 +21,8 @@ type shopResult struct {
 	value              float64
 }
 
-// alone runs a measurement while the other shops only sell.
-func (b *shopBench) alone(measure func()) {
-	b.machine.Lock()
-	defer b.machine.Unlock()
-	measure()
-}
-
-// busy runs work that would disturb a measurement, such as a boot.
-func (b *shopBench) busy(work func()) {
-	b.machine.RLock()
-	defer b.machine.RUnlock()
-	work()
-}
-
 // record prints the figures of a round.
 func (b *shopBench) record(table, column string, figures []milestone) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	load, _ := os.ReadFile("/proc/loadavg") // only printed
 	text := fmt.Sprintf("%s %s: %s; load %.4s\n", time.Now().UTC().Format(time.TimeOnly), column, table, load)
 	for _, f := range figures {

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -50,29 +49,26 @@ func TestShopBenchmark(t *testing.T) {
 	}
 	b := newShopBench(t, binaries)
 
-	var shops sync.WaitGroup
-	sideBySide := func(name string, measure func(t *testing.T, binary, column string)) {
+	// One shop runs at a time, because a second one doubles the time in which a pod starts on two cores.
+	inTurn := func(name string, measure func(t *testing.T, binary, column string)) {
 		for i, binary := range binaries {
 			// A repeated name would get a "#", which the hub's data directory must not contain.
-			shops.Go(func() { t.Run(fmt.Sprint(name, "-", i+1), func(t *testing.T) { measure(t, binary, b.columns[i]) }) })
+			t.Run(fmt.Sprint(name, "-", i+1), func(t *testing.T) { measure(t, binary, b.columns[i]) })
 		}
 	}
 	if wanted("node", "leader", "follower", "drain", "host") {
-		sideBySide("restaurant", func(t *testing.T, binary, column string) { b.measureRestaurant(t, binary, column, rounds, wanted) })
+		inTurn("restaurant", func(t *testing.T, binary, column string) { b.measureRestaurant(t, binary, column, rounds, wanted) })
 	}
 	if wanted("patroni") {
-		shops.Go(func() { t.Run("patroni", func(t *testing.T) { b.measurePatroni(t, rounds) }) })
+		t.Run("patroni", func(t *testing.T) { b.measurePatroni(t, rounds) })
 	}
-	shops.Wait()
 	if wanted("loss") {
-		sideBySide("loss", func(t *testing.T, binary, column string) { b.measureLoss(t, binary, column, lossFor) })
+		inTurn("loss", func(t *testing.T, binary, column string) { b.measureLoss(t, binary, column, lossFor) })
 	}
-	shops.Wait()
 	if len(b.results) > 0 {
 		fmt.Printf("\n%s\n", b.tables())
 	}
 
-	// These need the processors, so the binaries take turns.
 	for i, binary := range binaries {
 		t.Setenv("ATOLL_E2E_BINARY", binary)
 		if wanted("power") {
@@ -114,9 +110,7 @@ func newShopBench(t *testing.T, binaries []string) *shopBench {
 // measureRestaurant takes the cases in turn, so that a run that is cut short has some rounds of each.
 func (b *shopBench) measureRestaurant(t *testing.T, binary, column string, rounds int, wanted func(...string) bool) {
 	r := restaurantBench{shopBench: b, column: column}
-	b.busy(func() {
-		r.restaurantShop = openRestaurant(t, shopOptions{binary: binary, noChecks: true, beforeStart: func(n *lab.Node) { allowHostUpdates(t, n) }})
-	})
+	r.restaurantShop = openRestaurant(t, shopOptions{binary: binary, noChecks: true, beforeStart: func(n *lab.Node) { allowHostUpdates(t, n) }})
 	for range rounds {
 		for _, d := range deaths() {
 			if wanted(d.name) {
@@ -132,13 +126,9 @@ func (b *shopBench) measureRestaurant(t *testing.T, binary, column string, round
 	}
 }
 
-// measurePatroni does not ask for the machine alone, because timers make up its outage.
 func (b *shopBench) measurePatroni(t *testing.T, rounds int) {
-	var p *patroniShop
-	b.busy(func() {
-		p = openPatroniShop(t)
-		p.awaitWhole()
-	})
+	p := openPatroniShop(t)
+	p.awaitWhole()
 	for range rounds {
 		p.measureDeath(b)
 	}
@@ -306,11 +296,9 @@ func (s *shop) benchmark(title string, rounds int, round func() []milestone) {
 
 // measureLoss makes every node's link lose 5 % of the frames in each direction. It fails if anything moves.
 func (b *shopBench) measureLoss(t *testing.T, binary, column string, duration time.Duration) {
-	var s *shop
-	b.busy(func() { s = openShop(t, shopOptions{binary: binary, noChecks: true, customers: true}) })
+	s := openShop(t, shopOptions{binary: binary, noChecks: true, customers: true})
 	s.awaitFailoverReady()
-	var before string
-	b.alone(func() { before = s.placement() }) // which waits until the other shop is open
+	before := s.placement()
 	lossy := lab.Quality{Loss: 0.05}
 	noError(t, s.site.ShapeLAN(lab.Shape{To: lossy, From: lossy}))
 	began := time.Now()
