@@ -165,6 +165,11 @@ func (r *restaurantShop) awaitPods() (pods []corev1.Pod) {
 	r.t.Helper()
 	want := map[string]int{"db": 1, "cache": 1, "broker": 1, "till": 2, "orders": len(r.nodes)}
 	eventually(r.t, 3*time.Minute, "the restaurant's pods", func() (err error) {
+		for _, n := range r.nodes { // a server that revive has brought back while it was starting is set aside
+			if err := r.readmit(n); err != nil {
+				return err
+			}
+		}
 		pods, err = r.podsThrough(r.nodes[0])
 		found := map[string]int{}
 		for _, pod := range pods {
