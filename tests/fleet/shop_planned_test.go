@@ -138,7 +138,8 @@ func (s *shop) withoutPatientRefusal(what string, work func()) {
 func (s *shop) drainDatabase() {
 	s.t.Helper()
 	db := s.databaseNode(s.nodes[0])
-	kubectl := func(args ...string) { s.on(s.others(db)[0], append([]string{"kubectl", "-n", "shop"}, args...)...) }
+	// Another node may have just booted, and ends its API connections once when its own server is ready.
+	kubectl := func(args ...string) { s.on(db, append([]string{"kubectl", "-n", "shop"}, args...)...) }
 	kubectl("create", "poddisruptionbudget", "till", "--selector", "app=till", "--min-available", "1") // both may be there
 	kubectl("drain", db.Hostname(), "--ignore-daemonsets")
 	kubectl("rollout", "status", "statefulset/db")

@@ -56,7 +56,7 @@ func (d database) query(ctx context.Context, sql string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	conn, release, err := d.connect(ctx)
-	if d.repeats && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.ErrUnexpectedEOF)) {
+	if d.repeats && broken(err) {
 		return d.query(ctx, sql)
 	}
 	if err != nil {
@@ -78,6 +78,13 @@ func (d database) query(ctx context.Context, sql string) (string, error) {
 		out.WriteString(string(row[0]) + "\n")
 	}
 	return out.String(), nil
+}
+
+// broken reports whether a connection was accepted and then ended, by the kernel or by the server's shutdown.
+func broken(err error) bool {
+	const terminated = "57P01"
+	failure, answered := errors.AsType[*pgconn.PgError](err)
+	return (answered && failure.Code == terminated) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // sell records a sale. The update makes a repeated sale a write too, which is what a trade check has to try.
