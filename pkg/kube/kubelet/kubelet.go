@@ -94,6 +94,7 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 		return fmt.Errorf("prepare: %w", err)
 	}
 	probeEarly(ctx, deps)
+	delayStopSignals(deps)
 	if k.cfg.Evictions != nil && deps.Recorder != nil {
 		err = k.cfg.Evictions.attach(ctx, deps)
 		if err != nil {
