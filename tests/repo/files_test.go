@@ -99,9 +99,9 @@ func forks(tr tree) []string {
 	return problems
 }
 
-// unexplainedModules holds docs/project/dependencies.md to what go.mod requires: a row for each direct module, and none for others.
+// unexplainedModules holds scripts/dependencies.md to what go.mod requires: a row for each direct module, and none for others.
 func unexplainedModules(tr tree) []string {
-	const page = "docs/project/dependencies.md"
+	const page = "scripts/dependencies.md"
 	mod, err := readGoMod(tr, "go.mod")
 	if err != nil {
 		return []string{err.Error()}
