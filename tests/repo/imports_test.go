@@ -21,7 +21,7 @@ const (
 var leaves = []string{
 	"pkg/config",
 	"pkg/failover/fitness", "pkg/failover/fitness/unfit", "pkg/failover/podfreezer",
-	"pkg/host/daemon",
+	"pkg/host/daemon", "pkg/host/diskqueue",
 	"pkg/images/registries",
 	"pkg/network/lantcp", "pkg/network/nftable", "pkg/network/peers", "pkg/network/peers/peercert", "pkg/network/podprobe",
 	"pkg/network/ports", "pkg/network/resolvconf",

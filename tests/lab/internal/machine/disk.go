@@ -59,6 +59,7 @@ func attachLoop(image string) (*os.File, error) {
 		copy(config.Info.File_name[:len(config.Info.File_name)-1], image)
 		err = unix.IoctlLoopConfigure(int(loop.Fd()), &config)
 		if err == nil {
+			resetQueue(n)
 			return loop, nil
 		}
 		_ = loop.Close()

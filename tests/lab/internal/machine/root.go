@@ -70,7 +70,10 @@ func mountKernel(root string) error {
 	if err := mount("proc", filepath.Join(root, "proc"), "proc", flags, ""); err != nil {
 		return err
 	}
-	return mount("sysfs", filepath.Join(root, "sys"), "sysfs", flags, "")
+	if err := mount("sysfs", filepath.Join(root, "sys"), "sysfs", flags, ""); err != nil {
+		return err
+	}
+	return protectDisks(root, flags)
 }
 
 // mountControlGroups shows the node its own groups as the whole tree: the mounts are rooted in this control group namespace.
