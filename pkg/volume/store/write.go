@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// writeBehindBytes bounds the dirty page cache of a copy to twice this amount. Without the bound, a flush after a bulk
-// write could take so long that the volume's owner would give the copy up.
-const writeBehindBytes = 8 << 20
+// writeBehindBytes bounds the dirty page cache of a copy to twice this amount. A bulk writer thus waits for the disk
+// within its own volume, and a commit waits behind no more than that, on this volume or another.
+const writeBehindBytes = 2 << 20
 
 // WriteAt writes p, which is durable after the next Flush. Until then a power cut may keep any of its sectors.
 // Errors: ErrFull, ErrRange, ErrFailed.

@@ -26,6 +26,10 @@ const (
 	maxDirtyBytes   = 64 << 20
 	maxDirtyPercent = 10
 
+	// queuedRequests is what a commit may wait behind when a dump goes to the same volume. It is set while the device is
+	// unused, because a change waits for the queue to drain.
+	queuedRequests = 8
+
 	// firstNumber keeps these devices apart, because the limits on dirty pages outlast a binding. Other users of loop
 	// devices take the lowest free number.
 	firstNumber = 1000
@@ -57,7 +61,7 @@ func Attach(name string, serve func(connection int) error) (*Device, error) {
 	if err != nil {
 		return nil, err
 	}
-	device.limitDirtyPages()
+	device.limitBacklog()
 	return device, nil
 }
 
@@ -175,13 +179,16 @@ func (d *Device) Busy() bool {
 // Close gives up this reference. A file system that is mounted from the device keeps it.
 func (d *Device) Close() { closeFD(d.fd) }
 
-// limitDirtyPages does what the kernel offers: strict_limit and max_bytes came with Linux 6.2.
-func (d *Device) limitDirtyPages() {
-	dir := "/sys/block/" + d.Path[len("/dev/"):] + "/bdi/"
+// limitBacklog does what the kernel offers: strict_limit and max_bytes came with Linux 6.2.
+func (d *Device) limitBacklog() {
+	dir := "/sys/block/" + d.Path[len("/dev/"):] + "/"
 	for _, setting := range []struct {
 		name  string
 		value int
-	}{{"max_ratio", maxDirtyPercent}, {"max_bytes", maxDirtyBytes}, {"strict_limit", 1}} {
+	}{
+		{"bdi/max_ratio", maxDirtyPercent}, {"bdi/max_bytes", maxDirtyBytes}, {"bdi/strict_limit", 1},
+		{"queue/nr_requests", queuedRequests}, {"queue/max_sectors_kb", MaxRequestBytes >> 10},
+	} {
 		_ = os.WriteFile(dir+setting.name, []byte(strconv.Itoa(setting.value)), 0)
 	}
 }
