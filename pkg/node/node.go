@@ -32,6 +32,7 @@ import (
 	"github.com/atollhq/atoll/pkg/devices/twins"
 	"github.com/atollhq/atoll/pkg/devices/ups"
 	"github.com/atollhq/atoll/pkg/failover/liveness"
+	"github.com/atollhq/atoll/pkg/host/diskqueue"
 	"github.com/atollhq/atoll/pkg/host/machine"
 	"github.com/atollhq/atoll/pkg/host/timesync"
 	"github.com/atollhq/atoll/pkg/host/timesync/clocksync"
@@ -61,6 +62,7 @@ import (
 	"github.com/atollhq/atoll/pkg/telemetry/nodetelemetry"
 	"github.com/atollhq/atoll/pkg/telemetry/ship"
 	"github.com/atollhq/atoll/pkg/trade/needed"
+	"github.com/atollhq/atoll/pkg/trade/podguard"
 	"github.com/atollhq/atoll/pkg/trade/verdict"
 	"github.com/atollhq/atoll/pkg/upgrade/kubeminor"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
@@ -115,6 +117,9 @@ type Node struct {
 	dnsRoute  run.Component    // set by addNetwork, unless CoreDNS is disabled
 	hostnet   hostnet.Config
 	repairs   *hostnet.Keeper // set by addWorkload
+
+	diskQueues *diskqueue.Keeper // set by addWorkload
+	podGuard   *podguard.Guard   // set by addWorkload
 
 	kubeLog  process.Logging
 	health   health.Registry

@@ -8,6 +8,7 @@ import (
 	"github.com/atollhq/atoll/internal/atomicfile"
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/host/diskqueue"
 	"github.com/atollhq/atoll/pkg/host/hardware"
 	"github.com/atollhq/atoll/pkg/host/machine"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
@@ -28,11 +29,14 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	n.addDiskKeys(g)
 	n.needed = needed.New(n.asAgent, n.informers.Core().V1())
 	evictions := &kubelet.Evictions{Spared: n.needed.Spared}
+	disks := diskqueue.Find(n.cfg.DataDir, n.paths.Volumes, n.cfg.StoragePath())
+	n.diskQueues = diskqueue.New(disks, n.log)
+	g.Add(n.diskQueues)
 	guard := podguard.New(podguard.Config{
-		Node: n.cfg.NodeName, Server: n.cfg.Role == config.Server, DataDir: n.cfg.DataDir, Core: n.informers.Core().V1(),
+		Node: n.cfg.NodeName, Server: n.cfg.Role == config.Server, Disks: disks, Core: n.informers.Core().V1(),
 		Needed: n.needed, Kubelet: evictions, Client: n.asKubelet, Log: n.log,
 	})
-	evictions.Leaked = guard.Leaked
+	evictions.Leaked, n.podGuard = guard.Leaked, guard
 	n.advise(guard.Problems)
 	g.Add(guard, run.Needs(site))
 	kills := &health.MemoryKills{

@@ -46,6 +46,8 @@ type Config struct {
 	Compute func(context.Context)
 	// Suspicion is Report.Suspicion, and must not block.
 	Suspicion func() Trouble
+	// Relieving, if set, reports whether a known cause of slow work is being removed. It must not block, or be true for long.
+	Relieving func() bool
 }
 
 // Monitor proves this server's fitness to its peers, and watches theirs. It neither logs nor waits for a disk, so that

@@ -63,6 +63,9 @@ func (m *Monitor) Trouble() Trouble {
 	if !trouble.Exists() && m.serving() {
 		trouble, _ = worst(m.cfg.Services)
 	}
+	if trouble.Delay > 0 && m.cfg.Relieving != nil && m.cfg.Relieving() { // moving the pods would take longer
+		return Trouble{}
+	}
 	return trouble
 }
 

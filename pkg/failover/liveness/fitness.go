@@ -45,6 +45,7 @@ type FitnessConfig struct {
 	Heartbeat *Heartbeat // for Heartbeats
 	Volumes   *controller.Controller
 	Movable   func(node string) ([]types.UID, error)
+	Relieving func() bool // see fitness.Config
 	Log       *slog.Logger
 
 	DataDir, VolumeDir, RuntimeSocket string
@@ -82,7 +83,7 @@ func NewFitness(cfg FitnessConfig) *Fitness {
 			return len(pods)
 		},
 		AskReplicator: cfg.Volumes.AskReplicator, Stop: cfg.Fence.Stop, Suspicion: f.address.suspicion, Compute: fitness.Compute,
-		Disks: disks, Services: []*fitness.Check{runtimeCheck(cfg.RuntimeSocket), cfg.Fence.Check(), cfg.Volumes.Check()},
+		Relieving: cfg.Relieving, Disks: disks, Services: []*fitness.Check{runtimeCheck(cfg.RuntimeSocket), cfg.Fence.Check(), cfg.Volumes.Check()},
 	})
 	return f
 }

@@ -52,11 +52,7 @@ func (c Cgroups) Freeze(pod types.UID) error { return c.set(pod, true) }
 func (c Cgroups) Thaw(pod types.UID) error { return c.set(pod, false) }
 
 func (c Cgroups) set(pod types.UID, frozen bool) error {
-	pods, err := c.pods()
-	if err != nil {
-		return err
-	}
-	dir, ok := pods[pod]
+	dir, ok := c.pods()[pod]
 	if !ok {
 		return nil
 	}
@@ -75,15 +71,11 @@ func (c Cgroups) set(pod types.UID, frozen bool) error {
 
 // Kill implements Freezer. Version 1 delivers signals to frozen processes only when they go on; they do not come as far as running.
 func (c Cgroups) Kill(pod types.UID) error {
-	pods, err := c.pods()
-	if err != nil {
-		return err
-	}
-	dir, ok := pods[pod]
+	dir, ok := c.pods()[pod]
 	if !ok {
 		return nil
 	}
-	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.Name() != "cgroup.procs" {
 			return ignoreMissing(err)
 		}
@@ -110,12 +102,8 @@ func (c Cgroups) Kill(pod types.UID) error {
 
 // KillAll ends the processes of all pods.
 func (c Cgroups) KillAll() error {
-	pods, err := c.pods()
-	if err != nil {
-		return err
-	}
 	var errs []error
-	for pod := range pods {
+	for pod := range c.pods() {
 		errs = append(errs, c.Kill(pod), c.Thaw(pod))
 	}
 	return errors.Join(errs...)
@@ -130,16 +118,12 @@ func ignoreMissing(err error) error {
 
 // Frozen implements Freezer.
 func (c Cgroups) Frozen() ([]types.UID, error) {
-	pods, err := c.pods()
-	if err != nil {
-		return nil, err
-	}
 	file := "cgroup.freeze"
 	if _, v2 := c.base(); !v2 {
 		file = "freezer.self_freezing"
 	}
 	var out []types.UID
-	for uid, dir := range pods {
+	for uid, dir := range c.pods() {
 		if value, err := os.ReadFile(filepath.Join(dir, file)); err == nil && strings.TrimSpace(string(value)) == "1" {
 			out = append(out, uid)
 		}
@@ -148,16 +132,18 @@ func (c Cgroups) Frozen() ([]types.UID, error) {
 	return out, nil
 }
 
-// pods finds the control groups of all pods: "kubepods/burstable/pod<uid>", or "kubepods.slice/kubepods-burstable.slice/
-// kubepods-burstable-pod<uid with underscores>.slice"; the middle part is missing for guaranteed pods.
-func (c Cgroups) pods() (map[types.UID]string, error) {
+// pods finds the control groups of all pods.
+func (c Cgroups) pods() map[types.UID]string {
 	base, _ := c.base()
+	return PodGroups(base)
+}
+
+// PodGroups finds the control groups of all pods in one hierarchy: "kubepods/burstable/pod<uid>", or "kubepods.slice/
+// kubepods-burstable.slice/kubepods-burstable-pod<uid with underscores>.slice"; the middle part is missing for guaranteed pods.
+func PodGroups(base string) map[types.UID]string {
 	out := map[types.UID]string{}
 	for _, pattern := range []string{"kubepods*/*pod*", "kubepods*/*/*pod*"} {
-		dirs, err := filepath.Glob(filepath.Join(base, pattern))
-		if err != nil {
-			return nil, fmt.Errorf("find the control groups of pods: %w", err)
-		}
+		dirs, _ := filepath.Glob(filepath.Join(base, pattern)) // the pattern is valid
 		for _, dir := range dirs {
 			name := strings.TrimSuffix(filepath.Base(dir), ".slice")
 			name = name[strings.LastIndex(name, "pod")+len("pod"):]
@@ -166,5 +152,5 @@ func (c Cgroups) pods() (map[types.UID]string, error) {
 			}
 		}
 	}
-	return out, nil
+	return out
 }

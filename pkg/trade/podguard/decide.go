@@ -1,10 +1,8 @@
 package podguard
 
 import (
-	"cmp"
-	"slices"
+	"maps"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -15,57 +13,64 @@ import (
 )
 
 const (
-	// leastLoad is the I/O below which a pod cannot be what keeps even a memory card busy for a whole window.
-	leastLoad = 16 << 20
-	// leastBytesPerSecond tells a saturated disk from one that hangs, for which no pod is to blame.
-	leastBytesPerSecond = 512 << 10
+	// leastBytesPerSecond is the traffic below which nobody saturates even a memory card: the disk is slow by itself.
+	leastBytesPerSecond = 3 << 20
+	// lowestLimit lets every pod finish.
+	lowestLimit = 1 << 20
 )
 
-// sample holds the counters of the disk and of the pods at one time.
-type sample struct {
-	at    time.Time
-	moved int64 // bytes that the disk has read and written
-	pods  map[types.UID]podIO
-}
+// rates has bytes per second by pod.
+type rates map[types.UID]int64
 
-type podIO struct {
-	issued  int64 // bytes that the pod's processes have read from disks, or written to files
-	pending int64 // written, but not on the disk yet
-}
-
-// load is a pod's I/O during a window.
-type load struct {
-	pod   types.UID
-	bytes int64
-}
-
-// saturating returns the pods that explain why the disk was slow between two samples, the busiest first. The result is
-// empty if the disk is slow by itself, or busy with something else, such as an image.
-func saturating(from, to sample) []load {
-	moved := to.moved - from.moved
-	if float64(moved) < leastBytesPerSecond*to.at.Sub(from.at).Seconds() {
+// saturating returns the pods whose writes explain the traffic of a slow disk. The result is empty if the disk is slow
+// by itself, or busy with something else, such as an image.
+func saturating(diskRate int64, written rates) rates {
+	var total, busiest int64
+	for _, rate := range written {
+		total, busiest = total+rate, max(busiest, rate)
+	}
+	if diskRate < leastBytesPerSecond || 2*total < diskRate {
 		return nil
 	}
-	var loads []load
-	var total int64
-	for uid, now := range to.pods {
-		// A pod that waits in fsync issues nothing more, so what was pending at the start counts too.
-		before := from.pods[uid]
-		if bytes := max(before.pending+now.issued-before.issued, now.pending); bytes >= leastLoad {
-			loads, total = append(loads, load{uid, bytes}), total+bytes
+	// A modest writer is not to blame beside a far busier one, even if the busier one must be spared.
+	pods := maps.Clone(written)
+	maps.DeleteFunc(pods, func(_ types.UID, rate int64) bool { return rate < max(busiest/4, lowestLimit) })
+	return pods
+}
+
+// limits are the pods that are slowed on one disk.
+type limits struct {
+	pods rates
+	// capacity is the most that the disk has moved while it was slow.
+	capacity int64
+}
+
+// tightened follows a slow flush. It halves all limits, since a pod may submit a gigabyte at once and look idle while
+// that trickles to the disk. The newly blamed pods share half of the disk.
+func (l limits) tightened(diskRate int64, blamed []types.UID) limits {
+	next := limits{pods: rates{}, capacity: max(l.capacity, diskRate)}
+	for _, pod := range blamed {
+		next.pods[pod] = max(diskRate/2/int64(len(blamed)), lowestLimit)
+	}
+	for pod, limit := range l.pods {
+		next.pods[pod] = max(limit/2, lowestLimit)
+	}
+	return next
+}
+
+// eased follows a second with quick flushes. A limit ends when the disk could not reach it.
+func (l limits) eased() limits {
+	next := limits{pods: rates{}}
+	for pod, limit := range l.pods {
+		if limit < 2*l.capacity {
+			next.pods[pod], next.capacity = limit+limit/10, l.capacity
 		}
 	}
-	if 2*total < moved {
-		return nil
-	}
-	slices.SortFunc(loads, func(a, b load) int { return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.pod, b.pod)) })
-	// A modest writer is not to blame beside a far busier one, even if the busier one must be spared.
-	busiest := loads[0].bytes
-	return slices.DeleteFunc(loads, func(l load) bool { return 4*l.bytes < busiest })
+	return next
 }
 
-// whySpared returns why the guard must not stop a pod, or "". As in preemption, a pod without the label may be one that
-// sales depend on, and is stopped only for the sake of a pod that is known to be needed.
+// whySpared returns why the guard must not hold a pod back, or "". As in preemption, a pod without the label may be one
+// that sales depend on, and is held back only for the sake of a pod that is known to be needed.
 func whySpared(pod *corev1.Pod, value need.Value, protectsTrade bool) string {
 	_, static := pod.Annotations[corev1.MirrorPodAnnotationKey]
 	switch {

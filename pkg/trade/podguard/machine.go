@@ -1,60 +1,49 @@
 package podguard
 
 import (
-	"fmt"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/atollhq/atoll/pkg/failover/podfreezer"
+	"github.com/atollhq/atoll/pkg/host/diskqueue"
 )
 
-// machine reads the kernel's counters. All of them exist with both versions of cgroups, and without an I/O controller.
+// The files of the I/O controller.
+const (
+	statV2, limitV2 = "io.stat", "io.max"
+	statV1, limitV1 = "blkio.throttle.io_service_bytes_recursive", "blkio.throttle.write_bps_device"
+)
+
+// machine measures and limits pods with the kernel's I/O controller, which keeps disks apart. Version 1 sees only what
+// a pod submits itself, by flushes and direct I/O. Without a controller no pod is blamed.
 type machine struct {
-	root    string // the directory that has proc and sys
-	dataDir string
-	device  string // "MAJOR MINOR" of dataDir's file system
+	diskqueue.Disk
+	number  string // "MAJOR:MINOR"
+	cgroups string // the root of the controller's hierarchy
+	v1      bool
 }
 
-func newMachine(root, dataDir string) machine {
-	var stat unix.Stat_t
-	_ = unix.Stat(dataDir, &stat) // without a device, the busiest one stands in
-	return machine{root, dataDir, fmt.Sprint(unix.Major(stat.Dev), unix.Minor(stat.Dev))}
-}
-
-// diskstats returns the counters of the data directory's device. Some file systems, such as Btrfs, name no device.
-// The device that has been busy longest stands in then.
-func (m machine) diskstats() (busy time.Duration, moved int64) {
-	const sectorsRead, sectorsWritten, busyMilliseconds, sectorBytes = 5, 9, 12, 512
-	for line := range strings.Lines(read(m.root, "proc/diskstats")) {
-		f := strings.Fields(line)
-		if len(f) <= busyMilliseconds {
-			continue
-		}
-		own, its := f[0]+" "+f[1] == m.device, time.Duration(number(f[busyMilliseconds]))*time.Millisecond
-		if own || its > busy {
-			busy, moved = its, (number(f[sectorsRead])+number(f[sectorsWritten]))*sectorBytes
-		}
-		if own {
-			break
-		}
+func newMachine(disk diskqueue.Disk, number, cgroups string) machine {
+	m := machine{Disk: disk, number: number, cgroups: cgroups}
+	_, err := os.Stat(filepath.Join(cgroups, "blkio"))
+	if err == nil {
+		m.cgroups, m.v1 = filepath.Join(cgroups, "blkio"), true
+		_ = set(m.cgroups, limitV1, number+" 0") // recent kernels count only from a disk's first rule on
 	}
-	return busy, moved
-}
-
-func (m machine) busyTime() time.Duration {
-	busy, _ := m.diskstats()
-	return busy
+	return m
 }
 
 // flush commits a new block, and so waits for the journal as well as for the device's queue. The file has no name.
 // Errors do not matter here: a full or failed disk is reported elsewhere.
 func (m machine) flush() {
-	file, err := os.OpenFile(m.dataDir, unix.O_TMPFILE|os.O_WRONLY, 0o600)
+	file, err := os.OpenFile(m.Dir, unix.O_TMPFILE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return
 	}
@@ -63,74 +52,50 @@ func (m machine) flush() {
 	_ = file.Sync()
 }
 
-func (m machine) sample() sample {
-	s := sample{at: time.Now(), pods: map[types.UID]podIO{}}
-	_, s.moved = m.diskstats()
-	for uid, dir := range m.cgroups() {
-		io := podIO{pending: sum(read(dir, "memory.stat"), "file_dirty", "file_writeback", "total_dirty", "total_writeback")}
-		for _, pid := range processes(dir) { // a process's counters include those of the children that it has reaped
-			io.issued += sum(read(m.root, "proc", strconv.Itoa(pid), "io"), "read_bytes:", "write_bytes:")
-		}
-		s.pods[uid] = io
+func (m machine) written() map[types.UID]int64 {
+	name, label := statV2, " wbytes="
+	if m.v1 {
+		name, label = statV1, " Write "
 	}
-	return s
-}
-
-func (m machine) kill(pod types.UID) {
-	if dir, ok := m.cgroups()[pod]; ok {
-		for _, pid := range processes(dir) {
-			_ = unix.Kill(pid, unix.SIGKILL) // the process may have ended
-		}
-	}
-}
-
-// cgroups returns the pods' memory cgroups, as the cgroupfs and systemd drivers name them.
-func (m machine) cgroups() map[types.UID]string {
-	dirs := map[types.UID]string{}
-	for _, pattern := range []string{"kubepods*/*pod*", "kubepods*/*/*pod*", "memory/kubepods*/*pod*", "memory/kubepods*/*/*pod*"} {
-		matches, _ := filepath.Glob(filepath.Join(m.root, "sys/fs/cgroup", pattern)) // the pattern is valid
-		for _, dir := range matches {
-			name := strings.TrimSuffix(filepath.Base(dir), ".slice")
-			if uid := name[strings.LastIndex(name, "pod")+len("pod"):]; len(uid) >= 32 {
-				dirs[types.UID(strings.ReplaceAll(uid, "_", "-"))] = dir
+	pods := map[types.UID]int64{}
+	for uid, dir := range podfreezer.PodGroups(m.cgroups) {
+		text, _ := os.ReadFile(filepath.Join(dir, name)) // the pod may have ended
+		pods[uid] = 0
+		for line := range strings.Lines(string(text)) {
+			if device, _, _ := strings.Cut(line, " "); device != m.number {
+				continue
+			}
+			if _, rest, found := strings.Cut(line, label); found {
+				value, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
+				pods[uid], _ = strconv.ParseInt(value, 10, 64) // the kernel writes numbers
 			}
 		}
 	}
-	return dirs
+	return pods
 }
 
-func processes(cgroup string) (pids []int) {
-	_ = filepath.WalkDir(cgroup, func(path string, entry fs.DirEntry, err error) error { // a cgroup may vanish meanwhile
-		if err == nil && entry.IsDir() {
-			for field := range strings.FieldsSeq(read(path, "cgroup.procs")) {
-				if pid := int(number(field)); pid > 1 { // 0 stands for a process of another namespace
-					pids = append(pids, pid)
-				}
-			}
-		}
+func (m machine) limit(pod types.UID, bytesPerSecond int64) error {
+	dir, runs := podfreezer.PodGroups(m.cgroups)[pod]
+	value := strconv.FormatInt(bytesPerSecond, 10)
+	switch {
+	case !runs:
 		return nil
-	})
-	return pids
-}
-
-// sum adds the numbers of the lines that begin with one of the labels.
-func sum(text string, labels ...string) (total int64) {
-	for line := range strings.Lines(text) {
-		for _, label := range labels {
-			if value, ok := strings.CutPrefix(line, label+" "); ok {
-				total += number(value)
+	case m.v1: // where a limit does not cover the groups below
+		return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.IsDir() {
+				err = set(path, limitV1, m.number+" "+value)
 			}
-		}
+			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV) { // a container has ended
+				return nil
+			}
+			return err
+		})
+	case bytesPerSecond == 0:
+		value = "max"
 	}
-	return total
+	return set(dir, limitV2, m.number+" wbps="+value)
 }
 
-func number(text string) int64 {
-	n, _ := strconv.ParseInt(strings.TrimSpace(text), 10, 64) // a missing number counts as 0
-	return n
-}
-
-func read(path ...string) string {
-	text, _ := os.ReadFile(filepath.Join(path...)) // a process or cgroup may have ended
-	return string(text)
+func set(cgroup, name, value string) error {
+	return os.WriteFile(filepath.Join(cgroup, name), []byte(value), 0o600)
 }

@@ -98,15 +98,13 @@ func (g *Guard) record(pod *corev1.Pod, what offence) {
 	g.mu.Lock()
 	key := revisionOf(pod)
 	last := g.offenders[key]
-	next, recorder := last.after(pod, g.cfg.Node, what, time.Now()), g.recorder
+	next := last.after(pod, g.cfg.Node, what, time.Now())
 	g.offenders[key] = next
 	g.mu.Unlock()
 	if next.text == last.text && time.Now().Before(last.until) {
 		return
 	}
-	if recorder != nil {
-		recorder.Event(pod, corev1.EventTypeWarning, "DiskOverloaded", next.text+"; "+trade.DiskOverloadRemedy)
-	}
+	g.event(pod, corev1.EventTypeWarning, "DiskOverloaded", next.text+"; "+trade.DiskOverloadRemedy)
 	go g.cfg.Log.Warn("a pod overloads the disk", "what", next.text) // the log may be on that disk
 }
 

@@ -1,17 +1,19 @@
 // Package podguard keeps other pods from taking the disk or the room that sales need.
 //
-// The guard evicts a pod that saturates the disk, keeps the replacement of such a pod or of one that filled the disk from
-// starting for a while, and names the pod in the status, an event and an annotation of the Node. The guard also carries
-// out the scheduler's requests for an eviction. No decision waits for the API or the disk, and a restart forgets all.
+// Package diskqueue is enough for nearly all bulk work. Where flushes stay slow, as above dm-crypt, which has a queue of
+// its own, the guard limits the busiest pods' writes to that disk until flushes are quick again. It evicts no pod for
+// its I/O: what the I/O controller can attribute to a pod and a disk, it can also slow.
 //
-// Throttling would not do. cgroup v1 cannot limit buffered writes, and on ext4 every flush waits for the journal, which
-// waits for the throttled pod's data.
+// The guard keeps the replacement of a pod that filled the disk from starting for a while, and names the pod in the
+// status, an event and an annotation of the Node. It also carries out the scheduler's requests for an eviction.
+// No decision waits for the API or the disk, and a restart forgets all.
 package podguard
 
 import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -27,6 +29,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/pkg/host/diskqueue"
 	"github.com/atollhq/atoll/pkg/trade/needed"
 )
 
@@ -40,7 +43,7 @@ type Kubelet interface {
 type Config struct {
 	Node    string
 	Server  bool
-	DataDir string
+	Disks   []diskqueue.Disk
 	Core    coreinformers.Interface
 	Needed  *needed.Index // the guard starts the index
 	Kubelet Kubelet
@@ -50,12 +53,13 @@ type Config struct {
 
 // Guard is the component.
 type Guard struct {
-	cfg      Config
-	pods     corelisters.PodLister
-	nodes    corelisters.NodeLister
-	recorder record.EventRecorder
+	cfg         Config
+	pods        corelisters.PodLister
+	nodes       corelisters.NodeLister
+	relievingAt atomic.Pointer[time.Time]
 
 	mu        sync.Mutex
+	recorder  record.EventRecorder
 	offenders map[revision]offender
 }
 
@@ -84,15 +88,25 @@ func (g *Guard) Run(ctx context.Context, ready func()) error {
 		return err
 	}
 	ready()
-	var publishing sync.WaitGroup
-	defer publishing.Wait()
-	publishing.Go(func() {
-		for range loop.Every(ctx, publishEvery) {
-			g.publish(ctx)
-		}
-	})
-	g.watchDisk(ctx, newMachine("/", g.cfg.DataDir))
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	for _, disk := range g.cfg.Disks {
+		watching.Go(func() { g.watchDisk(ctx, newMachine(disk, disk.Number(), "/sys/fs/cgroup")) })
+	}
+	for range loop.Every(ctx, publishEvery) {
+		g.publish(ctx)
+	}
 	return nil
+}
+
+// event is dropped before Run, and never blocks.
+func (g *Guard) event(pod *corev1.Pod, kind, reason, message string) {
+	g.mu.Lock()
+	recorder := g.recorder
+	g.mu.Unlock()
+	if recorder != nil {
+		recorder.Event(pod, kind, reason, message)
+	}
 }
 
 func (g *Guard) evictOnRequest(ctx context.Context, object any) {
