@@ -30,3 +30,12 @@ func (c *campaign) cure() {
 	c.patient.restore(false)
 	c.patient = nil
 }
+
+// nightlyDump saturates slow disks from the database's node.
+func (c *campaign) nightlyDump() {
+	targets := []dumpTarget{toEmptyDir, toClaim, toDatabaseClaim}
+	target := targets[c.random.IntN(len(targets))]
+	c.awaitAssigned()
+	c.awaitSound(nil)
+	c.sellThrough(40*megabytes, func(l shopLayout) { c.dump(l, target, 2, 250) })
+}

@@ -115,7 +115,7 @@ type campaign struct {
 	falseNos []string
 }
 
-// Random power cuts, replacements, cuts, restarts, sicknesses, good, bad and overlapping releases of three owners,
+// Random power cuts, replacements, cuts, restarts, sicknesses, dumps, good, bad and overlapping releases of three owners,
 // outages of the payment provider, maintenance, recoveries and restores.
 // ATOLL_STEPS is their number and ATOLL_SEED selects them. ATOLL_CAMPAIGN_FOR ends the campaign early, after a duration.
 // ATOLL_CAMPAIGN_WITHOUT lists kinds of step to leave out, such as the long "maintenance,restore".
@@ -313,6 +313,7 @@ func (c *campaign) steps() []step {
 		{"mend the slow link", 10, has(slowLink), heal((*lab.Node).HealLAN)},
 		{"sicken", 8, always(whole), c.sicken},
 		{"cure", 12, has(sick), func(*lab.Node) { c.cure() }},
+		{"dump", 2, always(whole), func(*lab.Node) { c.nightlyDump() }},
 		{"cut the uplink", 2, always(!c.uplinkCut), func(*lab.Node) { c.uplinkCut = true; noError(c.t, c.site.CutWAN()) }},
 		{"heal the uplink", 6, always(c.uplinkCut), func(*lab.Node) { c.healUplink() }},
 		{"restart", 4, has(""), c.restart},

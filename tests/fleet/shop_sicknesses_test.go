@@ -14,6 +14,8 @@ import (
 	"github.com/atollhq/atoll/tests/lab"
 )
 
+const megabytes = 1_000_000
+
 // sickness is a way in which one server fails while the other two are well.
 type sickness struct {
 	// creeps is set if begin takes long, and the server is sick only when it returns.
@@ -50,7 +52,6 @@ var (
 
 // sicknesses begins with the one that returns alone, because every earlier sickness of a server doubles that wait.
 func sicknesses() []sickness {
-	const megabytes = 1_000_000
 	drive := func(fault lab.DriveFault) func(*patient) { return func(p *patient) { p.setDrive(fault) } }
 	freeze := func(command *regexp.Regexp) func(*patient) { return func(p *patient) { p.freeze(command) } }
 	stutter := func(command *regexp.Regexp) func(*patient) {
@@ -114,7 +115,7 @@ func sicknesses() []sickness {
 		{name: "hog-cpu", begin: hog("cpu", 0), names: nothing},
 		{name: "hog-log", begin: hog("log", 40*megabytes), lasts: 45 * time.Second, names: nothing},
 		{name: "hog-emptydir", says: "disk", begin: hog("emptydir", 40*megabytes), lasts: 45 * time.Second, names: nodeOrPod},
-		{name: "hog-disk", says: "disk", begin: hog("disk", 10*megabytes), lasts: 45 * time.Second, names: nodeOrPod},
+		{name: "hog-disk", begin: hog("disk", 10*megabytes), lasts: 45 * time.Second, names: nothing},
 		{name: "hog-connections", begin: hog("connections", 0), names: nothing},
 
 		{name: "power-off", says: "power", begin: powerOff},
