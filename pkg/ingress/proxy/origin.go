@@ -78,6 +78,9 @@ func parseForwardedAddress(text string) netip.Addr {
 func forwardedScheme(lines []string) string {
 	list := strings.Join(lines, ",")
 	scheme := strings.ToLower(strings.TrimSpace(list[strings.LastIndexByte(list, ',')+1:]))
+	if scheme == "ws" || scheme == "wss" { // Traefik sends these for the handshake of a WebSocket
+		scheme = "http" + scheme[len("ws"):]
+	}
 	if wellKnownPort(scheme) == 0 {
 		return ""
 	}

@@ -67,6 +67,7 @@ func TestTrustedProxyNamesTheClient(t *testing.T) {
 	}
 	for _, row := range []struct{ host, header, want string }{
 		{"x", "HTTPS", "[https] [443]"}, {"x:8443", "https", "[https] [8443]"},
+		{"x", "wss", "[https] [443]"}, {"x:8080", "https, WS", "[http] [8080]"},
 		{"x", "https, http", "[http] [80]"}, {"x", "gopher", "[http] [80]"},
 	} {
 		got := seenByBackend(conn.request("GET /", row.host, "X-Forwarded-Proto: "+row.header, "X-Forwarded-Port: 1"))
