@@ -21,9 +21,8 @@ const (
 
 // reading is the meaning of NUT's variable ups.status.
 type reading struct {
-	onBattery, low, worn bool
-	// draining is OL DISCHRG, which is an outage on some models and a calibration or a full battery on others.
-	draining bool
+	onBattery, low bool
+	fault          string // the text of the most urgent of faults
 }
 
 // ask reads the status from upsd, which needs no login for that.
@@ -60,16 +59,28 @@ func parse(line string) (reading, error) {
 	if !strings.HasPrefix(line, "VAR ") || !found || !closed {
 		return reading{}, fmt.Errorf("the answer is %.40q", line)
 	}
-	has := func(flag string) bool { return slices.Contains(strings.Fields(value), flag) }
+	flags := strings.Fields(value)
+	has := func(flag string) bool { return slices.Contains(flags, flag) }
+	// OL DISCHRG is an outage on some models, and a calibration or a full battery on others.
+	draining := has("OL") && has("DISCHRG") && !has("CAL") && !has("CHRG")
+	var r reading
 	switch {
-	case has("OL") && has("DISCHRG") && !has("CAL") && !has("CHRG"):
-		// Whatever the cause, a low battery that still discharges is about to cut the power.
-		return reading{onBattery: has("LB"), low: has("LB"), draining: true, worn: has("RB")}, nil
+	case draining: // whatever the cause, a low battery that still discharges is about to cut the power
+		r.onBattery, r.low = has("LB"), has("LB")
 	// LB stays while an empty battery charges, FSD until upsd restarts, and a calibration drains the battery on purpose.
 	case has("OL"), has("CAL"):
-		return reading{worn: has("RB")}, nil
 	case has("OB"):
-		return reading{onBattery: true, low: has("LB") || has("FSD"), worn: has("RB")}, nil
+		r.onBattery, r.low = true, has("LB") || has("FSD")
+	case !has("OFF") && !has("BYPASS"):
+		return reading{}, fmt.Errorf("the status %.40q names neither mains nor battery", value)
 	}
-	return reading{}, fmt.Errorf("the status %.40q names neither mains nor battery", value)
+	// Some models pass through OFF or BYPASS while they calibrate.
+	excused := map[string]bool{"DISCHRG": !draining, "OFF": has("CAL"), "BYPASS": has("CAL")}
+	for _, f := range faults() {
+		if has(f.flag) && !excused[f.flag] {
+			r.fault = f.text
+			break
+		}
+	}
+	return r, nil
 }

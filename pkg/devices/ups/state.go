@@ -29,11 +29,8 @@ type State struct {
 
 func (s State) afterAnswer(r reading, now time.Time) State {
 	next := State{wasLow: r.low}
-	if r.worn {
-		next.Fault = errors.New("the UPS needs a new battery")
-	}
-	if r.draining {
-		next.Fault = errors.New("the UPS discharges although it reports mains; if that is an outage, set onlinedischarge in ups.conf")
+	if r.fault != "" {
+		next.Fault = errors.New(r.fault)
 	}
 	if r.onBattery {
 		// One stray reading stops nothing. Only mains ends the stop, since a battery seems to recover when its load drops.

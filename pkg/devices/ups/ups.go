@@ -130,8 +130,7 @@ func (m *Monitor) Problems() (problems []error) {
 		problems = append(problems, remedy.Wrap(errors.New("the UPS is on battery: releases, upgrades and reboots wait"), restore))
 	}
 	if m.state.Fault != nil {
-		problems = append(problems, remedy.Wrap(m.state.Fault,
-			"check the UPS and its data cable, LISTEN in upsd.conf, and spec.ups of the SiteSettings"))
+		problems = append(problems, remedy.Wrap(m.state.Fault, "%s", Remedy(m.state.Fault.Error())))
 	}
 	return problems
 }
