@@ -154,6 +154,7 @@ func (m *Masquerade) write(ctx context.Context, nft knftables.Interface) error {
 	for _, r := range m.rules {
 		tx.Add(&knftables.Rule{Chain: chain, Rule: r, Comment: knftables.PtrTo(m.mark())})
 	}
+	clampSegments(tx, m.cfg.PodCIDRs)
 	ctx, cancel := context.WithTimeout(ctx, nftTimeout)
 	defer cancel()
 	if err := nft.Run(ctx, tx); err != nil {
