@@ -38,8 +38,8 @@ func (k *Keeper) admit(id ID, reconcile func(context.Context) ([]string, []firew
 // Problems returns the traffic that the site depends on and the host's firewall drops.
 func (k *Keeper) Problems() []error { return k.blocked(true) }
 
-// Notes returns the other traffic that the host's firewall drops.
-func (k *Keeper) Notes() []error { return k.blocked(false) }
+// Notes returns the other traffic that the host's firewall drops, and the virtual IPs that have expired.
+func (k *Keeper) Notes() []error { return append(k.blocked(false), k.lapses()...) }
 
 // BlocksServices reports whether the site publishes ports on the LAN, and the host's firewall drops all their traffic.
 // Ingresses count if there are other nodes, whose proxies reach this node's pods from the LAN.

@@ -85,7 +85,8 @@ type Keeper struct {
 	ownNFT  string // the process name of the nft that atoll's components run
 	writes  map[ruleset.Table]writes
 	lost    time.Time                // when nftables' notifications last overflowed
-	removed map[netip.Addr]time.Time // local addresses that went away
+	removed map[netip.Addr]removal   // local addresses
+	lapsed  map[netip.Addr]time.Time // virtual IPs that expired while this node held them
 	blocks  map[ID][]firewall.Block
 }
 
@@ -93,7 +94,8 @@ type Keeper struct {
 func New(cfg Config) *Keeper {
 	return &Keeper{
 		cfg: cfg, wake: make(chan struct{}, 1),
-		writes: map[ruleset.Table]writes{}, removed: map[netip.Addr]time.Time{}, blocks: map[ID][]firewall.Block{},
+		writes: map[ruleset.Table]writes{}, blocks: map[ID][]firewall.Block{},
+		removed: map[netip.Addr]removal{}, lapsed: map[netip.Addr]time.Time{},
 	}
 }
 

@@ -19,15 +19,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// watchLinks does not subscribe to addresses, because a virtual IP is renewed several times a second. An address that
-// comes or goes also changes a route of the local table.
+// watchLinks learns of a new address by its route in the local table.
 func (k *Keeper) watchLinks(ctx context.Context, g *errgroup.Group) error {
-	const groups = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_ROUTE | 1<<(unix.RTNLGRP_IPV4_NETCONF-1)
+	const groups = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV4_ROUTE | 1<<(unix.RTNLGRP_IPV4_NETCONF-1)
 	conn, err := socket.Dial(unix.NETLINK_ROUTE, &socket.Config{Groups: groups})
 	if err != nil {
 		return fmt.Errorf("follow links and routes: %w", err)
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	if err := skipNewAddresses(conn); err != nil {
+		return fmt.Errorf("follow links and routes: %w", err)
+	}
 	g.Go(func() error {
 		for {
 			messages, err := conn.Receive()
@@ -45,43 +47,6 @@ func (k *Keeper) watchLinks(ctx context.Context, g *errgroup.Group) error {
 		}
 	})
 	return nil
-}
-
-func (k *Keeper) noteRemovedAddress(m socket.Message) {
-	const typeAt = 7 // in struct rtmsg
-	if m.Header.Type != unix.RTM_DELROUTE || len(m.Data) < unix.SizeofRtMsg || m.Data[typeAt] != unix.RTN_LOCAL {
-		return
-	}
-	attrs, _ := socket.UnmarshalAttributes(m.Data[unix.SizeofRtMsg:])
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, a := range attrs {
-		if a.Type == unix.RTA_DST {
-			k.removed[toAddr(a.Data)] = time.Now()
-		}
-	}
-}
-
-// checkVirtualIPs only records. The holder's next renewal is the repair, and nothing else may assign such an address.
-func (k *Keeper) checkVirtualIPs(context.Context) (repaired []string, fault error) {
-	held := k.cfg.VirtualIPs()
-	addrs, err := netlink.AddrList(nil, netlink.FAMILY_V4)
-	if err != nil {
-		return nil, err
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for addr, removed := range k.removed {
-		if since, holds := held[addr]; holds && since.Before(removed) {
-			if !slices.ContainsFunc(addrs, func(a netlink.Addr) bool { return toAddr(a.IP) == addr }) {
-				fault = fmt.Errorf("address %s is missing", addr)
-				continue
-			}
-			repaired = append(repaired, "address "+addr.String())
-		}
-		delete(k.removed, addr)
-	}
-	return repaired, fault
 }
 
 // result collects the repairs of one check, and its first failure.
