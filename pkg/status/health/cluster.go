@@ -35,8 +35,8 @@ func (c Cluster) correct(pods []corev1.Pod) {
 	}
 }
 
-// Problems returns what the API shows to be wrong with this node and with the site's version. It also fills in r.Pods
-// and the versions of r.Servers.
+// Problems returns what the API shows to be wrong with this node, the agents and the site's version. It also fills in
+// r.Pods and the versions of r.Servers.
 func (c Cluster) Problems(ctx context.Context, r *status.Report) []status.Problem {
 	if c.Kubelet == nil {
 		return nil
@@ -64,7 +64,7 @@ func (c Cluster) Problems(ctx context.Context, r *status.Report) []status.Proble
 		c.correct(pods.Items)
 		r.Pods = countPods(pods.Items)
 	}
-	return append(out, c.versionProblems(ctx, r)...)
+	return slices.Concat(out, c.agentProblems(ctx), c.versionProblems(ctx, r))
 }
 
 func countPods(pods []corev1.Pod) *status.Pods {
