@@ -125,6 +125,7 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 		host.OfferBreaches(a.Breaches)
 		host.OfferRestartRisk(a.RestartRisk)
 		host.OfferFailures(a.Failures)
+		host.OfferReleased(a.Released)
 		host.OfferUpgradeGate(a.UpgradeGate)
 		if host.OfferBackupAttachment != nil {
 			host.OfferBackupAttachment(a.Attachment)

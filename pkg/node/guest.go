@@ -51,6 +51,8 @@ type Host struct {
 	OfferNotes func(notes func() []error)
 	// OfferFailures takes, for the verdict, the reasons for which apps are rolled back.
 	OfferFailures func(func(context.Context) []string)
+	// OfferReleased takes, for the verdict's remedies, the apps that a release has changed recently.
+	OfferReleased func(func(context.Context) []string)
 	// OfferBreaches takes, for the verdict, the breached metric rules by app.
 	OfferBreaches func(func(context.Context) map[string][]string)
 	// OfferRestartRisk takes, for the verdict, which running pods could not start again.
@@ -128,7 +130,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Rekey: &n.rekey, OfferTelemetryHub: offerTelemetryHub, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink }, Devices: n.devices.List,
 			CheckTimeout: n.verdict.CheckTimeout, HurryChecks: n.verdict.Hurry, Uptime: machine.Uptime, Operations: n.sessions.site,
-			OfferBreaches: n.verdict.UseBreaches, OfferRestartRisk: n.verdict.UseRestartRisk,
+			OfferBreaches: n.verdict.UseBreaches, OfferRestartRisk: n.verdict.UseRestartRisk, OfferReleased: n.verdict.UseReleased,
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()
 				defer n.mu.Unlock()

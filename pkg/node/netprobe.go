@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/netprobe"
 	"github.com/atollhq/atoll/pkg/network/podprobe"
 	"github.com/atollhq/atoll/pkg/node/kubeargs"
+	"github.com/atollhq/atoll/pkg/status/health"
 )
 
 // addProbe sets n.probe. It must follow addDNS, so that the probe stops before the DNS server does.
@@ -24,6 +25,7 @@ func (n *Node) addProbe(g *run.Group, network *cni.Network) {
 		Slices:     discoverylisters.NewEndpointSliceLister(n.endpoints.EndpointSlices().GetIndexer()),
 		Core:       n.informers.Core().V1(), Client: n.asKubelet, Log: n.log.With("component", "pod-probe"),
 		Report: n.hostnet.Ledger.Reporter(hostnet.ProbeLink), LANBlocked: func() bool { return n.repairs.BlocksServices() },
+		Firewalls: health.Firewall(n.cfg, n.addr).Present,
 	})
 	n.trouble(n.probe.Problems) // never Failing, which would roll an upgrade back because of the host's firewall
 	n.advise(n.probe.Notes)

@@ -16,7 +16,7 @@ func (n *Node) addTrade(g *run.Group, site *siteServer) error {
 		Node: n.cfg.NodeName, Address: n.addr, Settings: n.settings.Current, VirtualIP: n.vip.Status, Power: n.ups.State, Log: n.log,
 		Peers: site.box.Client(), TokenServers: site.token.Servers(), BeganAlone: n.paths.BeganAlone, HadPeers: n.paths.HadPeers,
 		Admin: admin, Core: n.informers.Core().V1(), CorrectPods: n.endpoints.CorrectPods, Addresses: n.vip.Facts, Config: n.cfg,
-		NetworkConflicts: n.vip.NetworkConflicts, PodNetwork: n.probe.Fault, Needed: n.needed,
+		NetworkConflicts: n.vip.NetworkConflicts, PodNetwork: n.probe.Fault, Firewalls: n.probe.Firewalls, Needed: n.needed,
 	}
 	if !n.externalDatastore() {
 		s.Store, s.Volumes, s.Backups = site.store, n.volumes.List, n.backups.Load().Status

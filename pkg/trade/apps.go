@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/need"
 	"github.com/atollhq/atoll/internal/contract/operation"
+	"github.com/atollhq/atoll/internal/contract/owner"
 )
 
 // NeedLabel, on a workload or its pod template, says whether the shop can trade without the app.
@@ -37,6 +38,10 @@ type App struct {
 	Started   bool     // a pod has come as far as the node can bring it, and yet is not ready
 	Why       string   // the app is not running, if that is known
 	Claims    []string // of its pods, as NAMESPACE/NAME
+	FleetApp  string   // that the workload belongs to, if any
+	Stuck     Stuck
+	Pod       string   // that Stuck describes
+	Nodes     []string // of its pods that are not ready
 }
 
 // Workload is what Deployments, StatefulSets and DaemonSets have in common.
@@ -67,6 +72,7 @@ func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) st
 			selector = labels.Nothing()
 		}
 		app := newApp(w.Kind, w.Meta.Namespace, w.Meta.Name, need.Of(w.Meta.Labels[NeedLabel], w.Template.Labels[NeedLabel]))
+		app.FleetApp = w.Meta.Labels[owner.AppLabel]
 		hasPods := false
 		for _, pod := range byNamespace[w.Meta.Namespace] {
 			if selector.Matches(labels.Set(pod.Labels)) {
@@ -78,22 +84,23 @@ func Apps(workloads []Workload, pods []corev1.Pod, whyStuck func(*corev1.Pod) st
 		case w.Replicas == 0 && app.Need != Needed:
 			continue
 		case w.Replicas == 0 && w.Kind != "DaemonSet":
-			app.Why = "scaled to 0"
+			app.Why, app.Stuck = "scaled to 0", ScaledToZero
 		case !hasPods:
-			app.Why = noPod
+			app.Why, app.Stuck = noPod, NotCreated
 		}
 		apps = append(apps, app)
 	}
 	for i := range pods { // bare pods, and those of operators
 		pod := &pods[i]
 		kind, name := "Pod", pod.Name
-		if owner := metav1.GetControllerOf(pod); owner != nil {
-			kind, name = owner.Kind, owner.Name
+		if controller := metav1.GetControllerOf(pod); controller != nil {
+			kind, name = controller.Kind, controller.Name
 		}
 		if claimed[pod] || kind == "Job" || pod.DeletionTimestamp != nil || !slices.Contains(byNamespace[pod.Namespace], pod) {
 			continue
 		}
 		app := newApp(kind, pod.Namespace, name, need.Of("", pod.Labels[NeedLabel]))
+		app.FleetApp = pod.Labels[owner.AppLabel]
 		at := slices.IndexFunc(apps, func(a App) bool { return a.Namespace == app.Namespace && a.Object == app.Object })
 		if at < 0 {
 			at, apps = len(apps), append(apps, app)
@@ -132,8 +139,13 @@ func (a *App) add(pod *corev1.Pod, whyStuck func(*corev1.Pod) string) {
 	ready := func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue }
 	if pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, ready) {
 		a.Running = true
-	} else if a.Why == "" {
-		a.Why = whyStuck(pod)
+	} else {
+		if a.Why == "" {
+			a.Why, a.Stuck, a.Pod = whyStuck(pod), stuckAt(pod), pod.Name
+		}
+		if node := pod.Spec.NodeName; node != "" && !slices.Contains(a.Nodes, node) {
+			a.Nodes = append(a.Nodes, node)
+		}
 	}
 	a.Started = a.Started || startedInVain(pod)
 	for _, v := range pod.Spec.Volumes {

@@ -14,7 +14,7 @@ func (f Facts) breachReasons() (out []reason) {
 		out = append(out, reason{TradeReason: status.TradeReason{
 			Cause: status.MetricBreached, Names: []string{app},
 			Text:   "app " + app + " breaches its metric rule " + strings.Join(f.Breaches[app], ", and "),
-			Remedy: "check the services that " + app + " calls; if a release is the cause, run `atoll fleet rollout undo`",
+			Remedy: f.breachRemedy(app),
 		}})
 	}
 	return out

@@ -1,6 +1,7 @@
 package trade
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -13,6 +14,8 @@ type Hardware struct {
 	OnBattery, LowBattery bool
 	// DiskFaults and UPSFaults are texts by node.
 	DiskFaults, UPSFaults map[string]string
+	// UPSRemedy is for the fault of the first node, by name.
+	UPSRemedy string
 }
 
 func (h Hardware) powerReasons() []reason {
@@ -32,7 +35,7 @@ func (h Hardware) powerReasons() []reason {
 func (h Hardware) faultReasons() []reason {
 	// A failing disk has an alert of its own, so the disk need not be the verdict's cause.
 	return slices.Concat(
-		faultReason(status.UPSFault, h.UPSFaults, "check the UPS and its data cable, LISTEN in upsd.conf, and spec.ups of the SiteSettings"),
+		faultReason(status.UPSFault, h.UPSFaults, cmp.Or(h.UPSRemedy, "check the UPS")),
 		faultReason(status.DiskFailing, h.DiskFaults, "replace the disk or the machine; for a file system's errors alone, reboot the node first"),
 	)
 }

@@ -13,6 +13,8 @@ import (
 type PodNetwork struct {
 	// Faults has an entry for each running node. That of a node without the probe is zero.
 	Faults map[string]podprobe.Fault
+	// Firewalls names, by failing node, the host's tables that may drop packets.
+	Firewalls map[string][]string
 	// Balancers is set if the site has a LoadBalancer Service, which unlike an Ingress cannot work without forwarding.
 	Balancers bool
 }
@@ -32,7 +34,7 @@ func (f Facts) podNetworkReasons() (out []reason) {
 		if names := nodes[fault]; len(names) > 0 {
 			out = append(out, reason{status.TradeReason{
 				Cause: status.PodNetworkFailing, Text: fault.Text(prose.List(names)), Names: names,
-				Remedy: "check the host's firewall on " + prose.List(names) + "; `sudo atoll status` there says more",
+				Remedy: f.podNetworkRemedy(names),
 			}, stops})
 		}
 	}

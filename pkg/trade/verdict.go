@@ -42,6 +42,10 @@ type Facts struct {
 	// DiskOverloads holds, by node, the pods that have lately filled or saturated its disk.
 	DiskOverloads map[string]string
 	Webhooks      []Webhook
+	// NodesDown are the servers and agents that have stopped reporting.
+	NodesDown []string
+	// Released are the apps of the fleet that a release has changed recently.
+	Released []string
 }
 
 // Server is a server that belongs to the site.
@@ -224,7 +228,7 @@ func (f Facts) appReasons() (out []reason) {
 		if first.Why != "" && !f.Hardware.LowBattery {
 			r.Text += ": " + prose.Pick(len(down), "", first.Name+": ") + first.Why
 		}
-		r.Remedy = fmt.Sprintf("see `kubectl -n %s describe %s`; if a release caused this, undo the release", first.Namespace, first.Object)
+		r.Remedy = f.appRemedy(first)
 		out = append(out, reason{r, essential})
 	}
 	return out
@@ -232,10 +236,7 @@ func (f Facts) appReasons() (out []reason) {
 
 func (f Facts) checkReasons() (out []reason) {
 	for _, c := range f.Checks {
-		r := status.TradeReason{
-			Names:  []string{c.Name},
-			Remedy: "make that request from the LAN, and read the log of the app behind it; if a release caused this, undo the release",
-		}
+		r := status.TradeReason{Names: []string{c.Name}, Remedy: f.checkRemedy()}
 		switch c.Outcome {
 		case Fails:
 			r.Cause, r.Text = status.CheckFailed, "check "+c.Name+" fails: "+c.Error

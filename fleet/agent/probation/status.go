@@ -91,7 +91,7 @@ func (j *Judge) Explain() wire.Trade {
 		trade.Remedy = "look for a cause outside the releases first, such as the payment provider or a change by hand; " +
 			"the site does not take back the undo or revert of " + appsOf(undos) + ": if that has closed the shop, " +
 			"run `atoll fleet rollout resume` on the undone rollout, or push the reverted change again"
-	case trade.Cause == "CheckFailed" && len(held) == 0: // whose usual remedy is an undo
+	case trade.Cause == "CheckFailed" && len(held) == 0: // whose remedy would advise undoing a recent release
 		trade.Remedy = "no release explains the outage: taking recent ones back did not help; read the app's log, " +
 			"and check what a sale needs besides, such as the payment provider, devices and the app's data"
 	}

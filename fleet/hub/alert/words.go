@@ -106,20 +106,19 @@ func remedy(a *alertapi.Alert) string {
 	show := "`atoll fleet site show " + site + "`"
 	switch a.Type {
 	case alertapi.CannotTrade, alertapi.TradeAtRisk:
-		return show + " gives the cause and the remedy, and `atoll fleet status` lists the other sites. If a release caused it, go back with " +
-			"`atoll fleet rollout undo`."
+		return show + " gives the cause and the remedy, and `atoll fleet status` lists the other sites."
 	case alertapi.NodeDown:
 		return "Have the machine's power and network cable checked, and replace the machine if it does not start. " + show +
 			" shows what still runs. A site of three servers stops if it loses a second one."
 	case alertapi.SiteLost:
 		if a.Sites > 1 {
-			return "Look for a shared cause: a carrier, the power grid, or the hub's DNS name and firewall. Sites that only lost their uplink " +
+			return "Look for a shared cause: a carrier, the power grid, or the way to the hub. Sites that only lost their uplink " +
 				"keep running. `atoll fleet site list --phase Away` lists them."
 		}
 		return "Ask the site whether it has power and internet. If only the uplink is gone, its apps keep running. " + show + " shows the last known state."
 	case alertapi.AppFailing:
-		return "`atoll fleet why " + site + "` gives the cause. If a release caused it, push a fix, or go back with `atoll fleet rollout undo`. " +
-			"After a rollback for another cause, use `atoll fleet rollout retry`."
+		return "`atoll fleet why " + site + "` gives the cause, and says whether the site has rolled a release back. " +
+			"If that release was not at fault, use `atoll fleet rollout retry`."
 	case alertapi.AppWarning:
 		return "A part of the app does not work, and the site does not roll it back. `atoll fleet why " + site + "` names the object " +
 			"and the cause; `kubectl describe` of that object at the site has the details."

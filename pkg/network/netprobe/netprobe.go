@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -55,15 +56,18 @@ type Config struct {
 	Report     func(repaired []string, fault error) // learns of repairs of the probe's link
 	// LANBlocked reports what no packet from inside the node can show: that the host's firewall shuts out the LAN.
 	LANBlocked func() bool
+	// Firewalls names the host's tables that may drop packets.
+	Firewalls func() []string
 }
 
 // Probe is the component. It is ready at once, so that a fault delays neither a start nor an upgrade.
 type Probe struct {
 	cfg Config
 
-	mu       sync.Mutex
-	history  history
-	untested error // why the last round could not be made
+	mu        sync.Mutex
+	history   history
+	firewalls []string // found after the last round that failed
+	untested  error    // why the last round could not be made
 }
 
 // New returns the component.
@@ -93,6 +97,9 @@ func (p *Probe) Run(ctx context.Context, ready func()) error {
 			return nil
 		}
 		fault.Firewall = !fault.Failing() && p.cfg.LANBlocked()
+		if fault.Failing() {
+			p.findFirewalls()
+		}
 		h := p.record(fault, err)
 		// A restart does not withdraw a fault before a round has passed.
 		if h.failures == 0 || h.fault.Failing() {
@@ -166,7 +173,7 @@ func (p *Probe) record(fault podprobe.Fault, err error) history {
 
 // publish compares with the Node, so that a replacement also clears the fault of its predecessor.
 func (p *Probe) publish(ctx context.Context, fault podprobe.Fault) {
-	text := fault.Encode(version.Version)
+	text := fault.Encode(version.Version, p.Firewalls()...)
 	self, err := p.cfg.Core.Nodes().Lister().Get(p.cfg.NodeName)
 	if err != nil || self.Annotations[podprobe.Annotation] == text {
 		return
@@ -188,14 +195,32 @@ func (p *Probe) current() history {
 // Fault returns this node's lasting fault, also while it cannot be published.
 func (p *Probe) Fault() podprobe.Fault { return p.current().fault }
 
+func (p *Probe) findFirewalls() {
+	found := p.cfg.Firewalls()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.firewalls = found
+}
+
+// Firewalls names the host's tables that may explain a fault.
+func (p *Probe) Firewalls() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.firewalls
+}
+
 // Problems reports a fault some seconds before the site acts on it.
 func (p *Probe) Problems() []error {
 	fault := p.current().shown()
 	if !fault.Failing() || fault.Firewall { // package hostnet names the chain
 		return nil
 	}
-	return []error{remedy.Wrap(fmt.Errorf("%s: test packets get no answer", fault.Text(p.cfg.NodeName)),
-		"run `sudo atoll check-config`; the host's firewall must forward the pod range, and accept it on UDP port 53")}
+	err := fmt.Errorf("%s: test packets get no answer", fault.Text(p.cfg.NodeName))
+	if found := p.Firewalls(); len(found) > 0 {
+		return []error{remedy.Wrap(err, "run `sudo atoll check-config`; the host's firewall (%s) must forward the pod range, and accept it on UDP port 53",
+			strings.Join(found, ", "))}
+	}
+	return []error{remedy.Wrap(err, "the host has no packet filter; look for another program's NAT rules in `nft list ruleset`, and for routing rules in `ip rule`")}
 }
 
 // Notes reports that the status does not rest on a packet.

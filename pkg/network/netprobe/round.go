@@ -49,7 +49,7 @@ func (s *sandbox) test(ctx context.Context, t targets) (fault podprobe.Fault, er
 		s.failures++
 	default:
 		s.detach()
-		return podprobe.Fault{}, fmt.Errorf("another program has removed or changed the link %s", hostLink)
+		return podprobe.Fault{}, fmt.Errorf("the link %s was removed or changed", hostLink)
 	}
 	return fault, err
 }

@@ -60,29 +60,31 @@ func (f Fault) Text(nodes string) string {
 // published crosses releases: add fields, and never change what one means.
 type published struct {
 	Fault
-	Version string `json:"version"`
+	Version   string   `json:"version"`
+	Firewalls []string `json:"firewalls,omitempty"`
 }
 
-// Encode returns the value of Annotation for a node that runs the given version of atoll.
-func (f Fault) Encode(version string) string {
+// Encode returns the value of Annotation for a node that runs the given version of atoll, and whose host has
+// these firewalls.
+func (f Fault) Encode(version string, firewalls ...string) string {
 	if !f.Failing() {
 		return ""
 	}
-	data, _ := json.Marshal(published{f, version}) // cannot fail for these types
+	data, _ := json.Marshal(published{f, version, firewalls}) // cannot fail for these types
 	return string(data)
 }
 
 // Of returns the fault that a node has published. A fault from another version of atoll does not count, because a
 // release without the probe would never withdraw it after a rollback.
-func Of(node *corev1.Node) Fault {
+func Of(node *corev1.Node) Fault { return decode(node).Fault }
+
+// Firewalls returns the host's tables that may drop packets, as a node has published them with its fault.
+func Firewalls(node *corev1.Node) []string { return decode(node).Firewalls }
+
+func decode(node *corev1.Node) (p published) {
 	text := node.Annotations[Annotation]
-	if text == "" {
-		return Fault{}
+	if text == "" || json.Unmarshal([]byte(text), &p) != nil || p.Version != node.Annotations[versionAnnotation] {
+		return published{}
 	}
-	var p published
-	err := json.Unmarshal([]byte(text), &p)
-	if err != nil || p.Version != node.Annotations[versionAnnotation] {
-		return Fault{}
-	}
-	return p.Fault
+	return p
 }

@@ -1,9 +1,13 @@
 package verdict
 
 import (
+	"maps"
+	"slices"
+
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/atollhq/atoll/internal/contract/fault"
+	"github.com/atollhq/atoll/pkg/devices/ups"
 	"github.com/atollhq/atoll/pkg/trade"
 )
 
@@ -20,6 +24,9 @@ func (m *member) hardware() trade.Hardware {
 		if text := node.Annotations[fault.UPS]; text != "" && nodeReady(node) {
 			h.UPSFaults[node.Name] = text
 		}
+	}
+	if nodes := slices.Sorted(maps.Keys(h.UPSFaults)); len(nodes) > 0 {
+		h.UPSRemedy = ups.Remedy(h.UPSFaults[nodes[0]])
 	}
 	return h
 }

@@ -96,6 +96,23 @@ func (m *member) serverNodes() map[string]bool {
 	return ready
 }
 
+// nodesDown must follow askServers. A node that says itself that it is not ready is not down.
+func (m *member) nodesDown(f trade.Facts) (down []string) {
+	nodes, _ := m.Core.Nodes().Lister().List(labels.Everything()) // listing a cache does not fail
+	silent := func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionUnknown
+	}
+	for _, node := range nodes {
+		server := slices.IndexFunc(f.Servers, func(s trade.Server) bool { return s.Name == node.Name })
+		explained := server >= 0 && (f.Servers[server].Locked || (f.Servers[server].Sickness.Moved && !f.Servers[server].Sickness.Silent))
+		if !explained && slices.ContainsFunc(node.Status.Conditions, silent) {
+			down = append(down, node.Name)
+		}
+	}
+	slices.Sort(down)
+	return down
+}
+
 func nodeReady(node *corev1.Node) bool {
 	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
 		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue

@@ -46,6 +46,7 @@ type Site struct {
 
 	NetworkConflicts func() []trade.NetworkConflict
 	PodNetwork       func() podprobe.Fault // this server's own
+	Firewalls        func() []string       // that this server found when its probe failed
 
 	// Sickness is nil with an external datastore.
 	Sickness func(server string) trade.Sickness
@@ -72,6 +73,7 @@ type Service struct {
 	site     atomic.Pointer[member]
 	breaches atomic.Pointer[Breaches]
 	failures atomic.Pointer[Failures]
+	released atomic.Pointer[Released]
 	restarts atomic.Pointer[RestartRisk]
 }
 
@@ -80,6 +82,12 @@ type Breaches = func(context.Context) map[string][]string
 
 // UseBreaches adds the fleet agent's metric rules to the verdict.
 func (s *Service) UseBreaches(read Breaches) { s.breaches.Store(&read) }
+
+// Released returns trade.Facts.Released.
+type Released = func(context.Context) []string
+
+// UseReleased lets the remedies name the releases that the fleet agent has activated recently.
+func (s *Service) UseReleased(read Released) { s.released.Store(&read) }
 
 // RestartRisk returns the fields of trade.RestartRisk.
 type RestartRisk = func(context.Context) (text, remedy string)
@@ -137,6 +145,9 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	listing.Go(func() { f.VirtualIP.Refused = s.refusedVirtualIP(ctx, m.Settings()) })
 	m.askServers(ctx, &f)
 	listing.Wait()
-	f.PodNetwork = m.podNetwork(f)
+	f.PodNetwork, f.NodesDown = m.podNetwork(f), m.nodesDown(f)
+	if read := s.released.Load(); read != nil && !f.NoQuorum && f.WantsReleases() {
+		f.Released = (*read)(context.WithoutCancel(ctx)) // a silent server may have used up the time; read has its own limit
+	}
 	return f
 }

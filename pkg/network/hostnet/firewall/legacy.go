@@ -89,10 +89,14 @@ const (
 	legacyDrop                    = 0xffffffff
 )
 
-func readLegacy(pods netip.Prefix) (legacyTable, error) {
+func hasLegacyFilter() bool {
 	// Asking for the table would create it. The file is missing if the kernel module is not loaded.
 	names, _ := os.ReadFile("/proc/thread-self/net/ip_tables_names")
-	if !slices.Contains(strings.Fields(string(names)), "filter") {
+	return slices.Contains(strings.Fields(string(names)), "filter")
+}
+
+func readLegacy(pods netip.Prefix) (legacyTable, error) {
+	if !hasLegacyFilter() {
 		return legacyTable{}, nil
 	}
 	info := make([]byte, infoBytes)
