@@ -20,11 +20,20 @@ import (
 
 // addDNS adds the cluster DNS server, which listens on the gateway address of the pod network.
 func (n *Node) addDNS(g *run.Group, network *cni.Network, site *run.Handle) {
+	g.Add(n.podResolvConf())
 	if !n.cfg.Disabled(config.CoreDNS) {
 		n.addCoreDNS(g, network, site)
 	} else {
 		g.Add(clusterdns.Disabled(n.asAgent, n.cfg.NodeName, n.log), run.Needs(site))
 	}
+}
+
+func (n *Node) podResolvConf() clusterdns.PodFile {
+	file := clusterdns.PodFile{Path: n.paths.ResolvConf, Configured: n.cfg.ResolvConf, Log: n.log}
+	if !n.cfg.Disabled(config.CoreDNS) {
+		file.ClusterDNS = n.cfg.DNSAddress()
+	}
+	return file
 }
 
 func (n *Node) addCoreDNS(g *run.Group, network *cni.Network, site *run.Handle) {
@@ -35,15 +44,19 @@ func (n *Node) addCoreDNS(g *run.Group, network *cni.Network, site *run.Handle) 
 		}
 		return cni.Gateway(cidr), nil
 	}
-	resolvConf := clusterdns.HostResolvConf(n.cfg.ResolvConf)
 	resolvers := clusterdns.Resolvers{
-		NodeName: n.cfg.NodeName, ResolvConf: resolvConf, Site: n.siteDNS,
+		NodeName: n.cfg.NodeName, ResolvConf: n.cfg.ResolvConf, Site: n.siteDNS,
 		Nodes: n.informers.Core().V1().Nodes().Lister(), Client: n.asKubelet, Log: n.log,
 	}
-	wildcards := &clusterdns.Wildcards{ResolvConf: resolvConf, Server: listen}
+	wildcards := &clusterdns.Wildcards{ResolvConf: n.cfg.ResolvConf, Server: listen}
 	server := dns.New(dns.Config{
-		Listen: listen, Peers: resolvers.Peers, Ranges: []netip.Prefix{n.cfg.ClusterCIDR, n.cfg.ServiceCIDR},
-		Domain: n.cfg.ClusterDomain, Kubeconfig: layout.DNSViewKubeconfig, ResolvConf: resolvConf, Custom: "/etc/atoll/dns",
+		Listen: func(ctx context.Context) (netip.Addr, error) {
+			defer n.ownPorts.Reclaim(ctx) // once the address is known
+			return listen(ctx)
+		},
+		Host:  dns.HostSources{HostsFile: "/etc/hosts", AvahiSocket: "/run/avahi-daemon/socket"},
+		Peers: resolvers.Peers, Ranges: []netip.Prefix{n.cfg.ClusterCIDR, n.cfg.ServiceCIDR},
+		Domain: n.cfg.ClusterDomain, Kubeconfig: layout.DNSViewKubeconfig, ResolvConf: n.cfg.ResolvConf, Custom: "/etc/atoll/dns",
 		Started: n.kubeLog.Reclaim, Site: n.siteDNS, StateDir: n.paths.DNSState,
 		CheckAPI: func(ctx context.Context) error {
 			return n.asAgent.Discovery().RESTClient().Get().AbsPath("/version").Timeout(3 * time.Second).Do(ctx).Error()

@@ -47,8 +47,10 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 		Reserved: map[uint16]string{}, HoldsPorts: servicelb.HoldsPorts, AwaitsPorts: servicelb.AwaitsIngressPorts,
 		LookupHost: controller.LookupLikePods(netip.AddrPortFrom(n.cfg.DNSAddress(), 53), n.cfg.Disabled(config.CoreDNS), net.DefaultResolver),
 	}
-	for _, port := range servicelb.Reserved(n.cfg.HTTPSPort) {
-		cfg.Reserved[uint16(port.Number)] = port.UsedBy
+	for _, port := range servicelb.Reserved(n.cfg) {
+		if port.Protocol == "TCP" {
+			cfg.Reserved[uint16(port.Number)] = port.UsedBy
+		}
 	}
 	if server != nil {
 		cfg.Writer, cfg.Leads, cfg.VIPs = n.asController, server.leads.Settled, n.vip.All

@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/podprobe"
 	"github.com/atollhq/atoll/pkg/network/policy"
 	"github.com/atollhq/atoll/pkg/network/policy/cniplugin"
+	"github.com/atollhq/atoll/pkg/network/tftp"
 	"github.com/atollhq/atoll/pkg/node/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/layout"
 	"github.com/atollhq/atoll/pkg/trade/oom"
@@ -43,6 +44,7 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 		Client: n.asKubelet, NodeName: n.cfg.NodeName, ConfFile: n.paths.CNIConf, AddressDir: n.paths.CNIAddresses,
 		MTU: n.podMTU(), Policy: policySocket, IPAM: layout.IPAMSocket,
 	}, hooks, n.log)
+	n.addOwnPorts(g, network)
 	n.addAllocator(g)
 	n.addEndpoints(g, network)
 	addressed := g.Add(network, run.Needs(api), run.RestartableAfter(func(err error) bool { return !errors.Is(err, errAgain) }))
@@ -56,6 +58,7 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 		Rewrite: nat.Rewrite, Changed: nat.TableChanged,
 	}
 	g.Add(nat, run.Needs(unpacked), run.Restartable())
+	g.Add(tftp.Helper(n.log))
 	g.Add(podconn.New(podconn.Config{Factory: n.informers, PodRange: n.cfg.ClusterCIDR}, n.log), run.Needs(unpacked), run.Restartable())
 	if policySocket != "" {
 		policies := policy.New(policy.Config{
@@ -92,7 +95,7 @@ func (n *Node) addEndpoints(g *run.Group, network *cni.Network) {
 	leases := n.asKubelet.CoordinationV1().Leases(corev1.NamespaceNodeLease)
 	view := endpoints.New(endpoints.Config{
 		NodeName: n.cfg.NodeName, Factory: n.informers, Sandboxes: cni.InUse, BalancerAddress: exposure.BalancerAddress(n.addr, n.furtherNetworks),
-		Address: n.addr, ProbeIP: podprobe.ServiceIP(n.cfg.ServiceCIDR),
+		Withhold: n.ownPorts.Withhold, Address: n.addr, ProbeIP: podprobe.ServiceIP(n.cfg.ServiceCIDR),
 		Lease: func(ctx context.Context) (*coordinationv1.Lease, error) {
 			return leases.Get(ctx, n.cfg.NodeName, metav1.GetOptions{ResourceVersion: "0"})
 		},

@@ -46,6 +46,7 @@ import (
 	"github.com/atollhq/atoll/pkg/network/netprobe"
 	"github.com/atollhq/atoll/pkg/network/networks"
 	"github.com/atollhq/atoll/pkg/network/nodeip"
+	"github.com/atollhq/atoll/pkg/network/ownports"
 	"github.com/atollhq/atoll/pkg/network/peers"
 	"github.com/atollhq/atoll/pkg/network/vip/virtualip"
 	"github.com/atollhq/atoll/pkg/node/layout"
@@ -113,6 +114,7 @@ type Node struct {
 
 	endpoints *endpoints.View  // set under mu by addNetwork
 	networks  *networks.Filter // set by addWorkload
+	ownPorts  *ownports.Guard  // set by addNetwork
 	probe     *netprobe.Probe  // set by addNetwork
 	dnsRoute  run.Component    // set by addNetwork, unless CoreDNS is disabled
 	hostnet   hostnet.Config
@@ -260,6 +262,7 @@ func (n *Node) prepareMachine(ctx context.Context) error {
 	if !n.cfg.ProtectKernelDefaults {
 		_ = machine.RaiseInotifyInstances(machine.InotifyInstancesFile) // the host check reports a limit that stays low
 	}
+	n.reclaimPorts(ctx)
 	return n.checkHost(ctx)
 }
 

@@ -204,6 +204,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	api := parts.Add(apiserver.New(apiserver.Config{
 		Args: kubeargs.APIServer(n.cfg, n.paths, n.addr, site.store.Servers()), UserArgs: kubeargs.APIServerUserArgs(n.cfg), Listener: mux.API(),
 		Stale: site.store.Degraded, IsOut: registration.IsRevoked, WrapAudit: auditfilter.ForPolicy(n.paths.AuditPolicy, site.box.Servers),
+		Ports: n.portAdmission,
 	}, n.log), run.Needs(store, minor, failoverMode), run.StopWithin(8*time.Second))
 	manifests, err := n.manifestsPart()
 	if err != nil {
@@ -395,7 +396,7 @@ func (n *Node) addServices(g *run.Group, site *run.Handle) {
 	if !n.cfg.Disabled(config.ServiceLB) {
 		// Every server computes the same; one would do, but the second changes nothing and an election costs writes.
 		balancer := servicelb.New(servicelb.Config{
-			Client: n.asController, Factory: n.informers, Reserved: servicelb.Reserved(n.cfg.HTTPSPort), Log: n.log,
+			Client: n.asController, Factory: n.informers, Reserved: servicelb.Reserved(n.cfg), Log: n.log,
 			Shared: n.vip.Get, Former: n.vip.Secondary, Networks: n.servedNetworks,
 		})
 		n.vip.OnChange(balancer.Look)

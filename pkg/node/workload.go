@@ -12,7 +12,6 @@ import (
 	"github.com/atollhq/atoll/pkg/host/hardware"
 	"github.com/atollhq/atoll/pkg/host/machine"
 	"github.com/atollhq/atoll/pkg/kube/kubelet"
-	"github.com/atollhq/atoll/pkg/network/dns/clusterdns"
 	"github.com/atollhq/atoll/pkg/network/synrepeat"
 	"github.com/atollhq/atoll/pkg/node/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/layout"
@@ -91,7 +90,7 @@ func (n *Node) kubelet(evictions *kubelet.Evictions, guard *podguard.Guard) run.
 		}
 		file, err := kubelet.Settings{
 			ContainerdSocket: ContainerdSocket, ImageSocket: n.kubeletImageSocket(), ClusterDNS: n.cfg.DNSAddress().String(), ClusterDomain: n.cfg.ClusterDomain,
-			ResolvConf: clusterdns.PodResolvConf(n.cfg.ResolvConf, n.paths.ResolvConf, n.log),
+			ResolvConf: n.podResolvConf().Prepare(),
 			ClientCA:   n.paths.AgentClientCA, CertFile: n.paths.KubeletServing, KeyFile: n.paths.KubeletServing,
 			StaticPodDir: n.paths.StaticPods, VolumePluginDir: n.paths.VolumePlugins, SystemdCgroup: machine.SystemdCgroups(), GracefulShutdown: machine.SystemdRuns(), ProtectKernelDefaults: n.cfg.ProtectKernelDefaults,
 			ReservedMemoryBytes: reserved, OOMScore: int32(oom.Score()), PIDShare: pids,

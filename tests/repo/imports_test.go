@@ -40,7 +40,7 @@ var adapters = []string{
 	"pkg/host/timesync/clocksync", "pkg/host/hardware", "pkg/host/machine",
 	"pkg/images/imagepull",
 	"pkg/network/dns/clusterdns", "pkg/network/exposure", "pkg/network/netprobe", "pkg/network/networks",
-	"pkg/network/vip/virtualip",
+	"pkg/network/ownports", "pkg/network/vip/virtualip",
 	"pkg/security/auditfilter", "pkg/security/diskpeers", "pkg/security/profile", "pkg/security/rekey/rekeying",
 	"pkg/status/health", "pkg/status/support",
 	"pkg/telemetry/nodemqtt", "pkg/telemetry/nodetelemetry",

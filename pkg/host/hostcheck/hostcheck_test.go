@@ -255,7 +255,7 @@ func TestChecks(t *testing.T) {
 			"00000000000000000000000000000000 00 00000000000000000000000000000000 00 00000000000000000000000000000000 ffffffff 00000001 00000000 00200200 lo\n")), "default-route", hostcheck.Note, "none", "", false},
 		{"no resolv.conf", gone("etc/resolv.conf"), "resolv-conf", hostcheck.Note, "no /etc/resolv.conf", "nameserver", false},
 		{"empty resolv.conf", file("etc/resolv.conf", "search x\n"), "resolv-conf", hostcheck.Note, "names no server", "", false},
-		{"stub alone", file("etc/resolv.conf", "nameserver 127.0.0.53\nnameserver ::1\n"), "resolv-conf", hostcheck.Warn, "loopback", "--resolv-conf", false},
+		{"stub alone", file("etc/resolv.conf", "nameserver 127.0.0.53\nnameserver ::1\n"), "resolv-conf", hostcheck.OK, "loopback", "", false},
 		{"stub with what is behind it", also(file("etc/resolv.conf", "nameserver 127.0.0.53\n"), file("run/systemd/resolve/resolv.conf", "nameserver 192.0.2.1\n")), "resolv-conf", hostcheck.OK, "/run/systemd/resolve", "", false},
 		{"ufw", file("etc/ufw/ufw.conf", "# x\nENABLED=yes\nLOGLEVEL=low\n"), "firewall", hostcheck.Warn, "ufw", "10269/tcp; do ufw allow", false},
 		{"ufw off", file("etc/ufw/ufw.conf", "#ENABLED=yes\nENABLED=no\n"), "firewall", hostcheck.OK, "", "", false},

@@ -160,7 +160,7 @@ func checkResolvConf(_ context.Context, m *machine) finding {
 	if real, err := m.nameServers(resolved); err == nil && m.ResolvConf == "" && usable(real) {
 		return ok("%s names %s", resolved, strings.Join(real, ", "))
 	}
-	return warn("name a server that pods can reach: write a file with it and give that with --resolv-conf", "%s names only servers on this machine's loopback, which pods cannot reach", file)
+	return ok("%s names a resolver on this machine's loopback, which the cluster DNS asks for pods", file)
 }
 
 func (m *machine) nameServers(file string) (out []string, err error) {

@@ -41,9 +41,10 @@ func EnsureHosts(file string) error {
 }
 
 // LoadModules loads the modules that a stock kernel loads too late: kube-proxy exits without nf_conntrack's settings.
+// Nothing would load nf_nat_tftp.
 // Failures are ignored, because the modules may be built in and a container may not load any.
 func LoadModules(ctx context.Context, log *slog.Logger) {
-	for _, module := range []string{"overlay", "nf_conntrack", "nf_tables"} {
+	for _, module := range []string{"overlay", "nf_conntrack", "nf_tables", "nf_nat_tftp"} {
 		if out, err := exec.CommandContext(ctx, "modprobe", module).CombinedOutput(); err != nil {
 			log.Debug("kernel module not loaded", "module", module, "err", err, "output", strings.TrimSpace(string(out)))
 		}

@@ -40,6 +40,8 @@ type Config struct {
 	Stale func() error
 	// IsOut keeps nodes from registering; nil keeps none. It is given a client that may read from the first moment, also before anybody has rights.
 	IsOut IsOut
+	// Ports returns what keeps apps from the nodes' ports; nil admits all.
+	Ports func() Ports
 	// WrapAudit, if set, may replace the audit backend and policy that the flags describe. Either may be nil.
 	WrapAudit func(policyFile string, backend audit.Backend, policy audit.PolicyRuleEvaluator) (audit.Backend, audit.PolicyRuleEvaluator)
 }
@@ -98,7 +100,7 @@ func (s *Server) Run(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
-	own.AdmissionControl = admission.NewChainHandler(ownNode{s.cfg.IsOut, secrets}, spareSuccessor{secrets.Nodes()}, own.AdmissionControl)
+	own.AdmissionControl = admission.NewChainHandler(ownNode{s.cfg.IsOut, secrets}, spareSuccessor{secrets.Nodes()}, own.AdmissionControl, ownPorts{s.cfg.Ports})
 	outer := config.Aggregator.GenericConfig // all requests come in by the aggregator
 	if wrap := s.cfg.WrapAudit; wrap != nil {
 		outer.AuditBackend, outer.AuditPolicyRuleEvaluator = wrap(opts.Audit.PolicyFile, outer.AuditBackend, outer.AuditPolicyRuleEvaluator)

@@ -101,3 +101,10 @@ func stranded(addressDir string, cidr netip.Prefix) (bool, error) {
 		return err == nil && inUse[addr] && !cidr.Contains(addr)
 	}), err
 }
+
+// Address returns the node's gateway address, or the zero address while it has none.
+func (n *Network) Address() netip.Addr {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.gateway
+}

@@ -39,7 +39,8 @@ type boundary struct {
 	search []string       // of all nodes, because a query may come from a pod of any node
 	zones  []string       // that have a forwarder or a server block
 	ranges []netip.Prefix // of pods and Services
-	silent atomic.Bool    // the last optional query was not answered in time
+	host   *hostNames
+	silent atomic.Bool // the last optional query was not answered in time
 }
 
 // localOnly is the context key of a query that must not be forwarded.
@@ -61,10 +62,13 @@ func (b base) boundary(blocks []corefile.Block) corefile.Directive {
 	for _, p := range b.Ranges {
 		ranges = append(ranges, p.String())
 	}
-	return corefile.Directive{
-		Name: boundaryDirective, Args: []string{canonical(b.Domain)},
-		Body: [][]string{zones, ranges, append([]string{"search"}, b.Search...)},
+	body := [][]string{zones, ranges, append([]string{"search"}, b.Search...)}
+	for _, line := range [][]string{{"hosts", b.Host.HostsFile}, {"avahi", b.Host.AvahiSocket}} {
+		if line[1] != "" {
+			body = append(body, line)
+		}
 	}
+	return corefile.Directive{Name: boundaryDirective, Args: []string{canonical(b.Domain)}, Body: body}
 }
 
 func setupBoundary(c *caddy.Controller) error {
@@ -85,8 +89,9 @@ func setupBoundary(c *caddy.Controller) error {
 		}
 		ranges = append(ranges, p)
 	}
+	host := &hostNames{HostSources: HostSources{HostsFile: strings.Join(lines["hosts"], ""), AvahiSocket: strings.Join(lines["avahi"], "")}}
 	dnsserver.GetConfig(c).AddPlugin(func(next plugin.Handler) plugin.Handler {
-		return &boundary{next: next, domain: domain, search: lines["search"], zones: lines["zones"], ranges: ranges}
+		return &boundary{next: next, domain: domain, search: lines["search"], zones: lines["zones"], ranges: ranges, host: host}
 	})
 	return nil
 }
@@ -96,6 +101,11 @@ func (*boundary) Name() string { return "boundary" }
 
 // ServeDNS implements plugin.Handler.
 func (b *boundary) ServeDNS(ctx context.Context, w dns.ResponseWriter, r *dns.Msg) (int, error) {
+	if records, known := b.host.answer(ctx, r.Question[0]); known {
+		m := new(dns.Msg).SetReply(r)
+		m.Authoritative, m.Answer = true, records // without RecursionAvailable, as answersLocally expects
+		return dns.RcodeSuccess, w.WriteMsg(m)
+	}
 	if ctx.Value(localOnly{}) != nil {
 		return dns.RcodeRefused, nil // which the cache does not store
 	}
@@ -111,6 +121,11 @@ func (b *boundary) ServeDNS(ctx context.Context, w dns.ResponseWriter, r *dns.Ms
 			known = stem
 		}
 	}
+	if kind := r.Question[0].Qtype; (kind == dns.TypeA || kind == dns.TypeAAAA) && name != "" && !strings.Contains(name, ".") {
+		if records := b.completed(ctx, w, r); records != nil {
+			return reply(w, r, dns.RcodeSuccess, records...)
+		}
+	}
 	inCluster := slices.ContainsFunc(b.ranges, func(p netip.Prefix) bool { return p.Contains(addr) })
 	switch {
 	case b.extendsClusterName(name), strings.Contains(known, "."), inCluster:
@@ -121,6 +136,8 @@ func (b *boundary) ServeDNS(ctx context.Context, w dns.ResponseWriter, r *dns.Ms
 	case r.Question[0].Qtype == dns.TypeAAAA && (strings.Count(stem, ".") < 2 || strings.HasSuffix(stem, ".svc")):
 		// A Service has no IPv6 address, so a client that asks for one first takes a short name through the whole search.
 		return b.optional(ctx, w, r, dns.RcodeSuccess)
+	case searched:
+		return b.searched(ctx, w, r, stem)
 	}
 	return plugin.NextOrFailure(b.Name(), b.next, ctx, w, r)
 }
@@ -169,36 +186,38 @@ func answersLocally(ctx context.Context, w dns.ResponseWriter, name string) bool
 // optional forwards a query whose client can do without an answer, and replies with fallback if none comes soon.
 // SERVFAIL would not help, because resolvers repeat such a query until their own timeout.
 func (b *boundary) optional(ctx context.Context, w dns.ResponseWriter, r *dns.Msg, fallback int) (int, error) {
-	wait := optionalWait
-	if b.silent.Load() {
-		wait = lanWait
-	}
-	answer, query, done := nonwriter.New(w), r.Copy(), make(chan struct{})
-	go func() { // forward ignores deadlines, and gives up by itself within seconds
-		defer close(done)
-		defer func() { _ = recover() }()                                  // as CoreDNS does on its own goroutines
-		_, _ = plugin.NextOrFailure(b.Name(), b.next, ctx, answer, query) // a failure leaves no message
-		if usable(answer.Msg) {
+	done := make(chan *dns.Msg, 1)
+	go func(answer <-chan *dns.Msg) { // a late answer also ends the silence
+		m := <-answer
+		if usable(m) {
 			b.silent.Store(false)
 		}
-	}()
+		done <- m
+	}(b.forward(ctx, w, r.Copy()))
 	select {
-	case <-done:
-		if usable(answer.Msg) {
-			return dns.RcodeSuccess, w.WriteMsg(answer.Msg)
+	case m := <-done:
+		if usable(m) {
+			return dns.RcodeSuccess, w.WriteMsg(m)
 		}
-	case <-time.After(wait):
+	case <-time.After(b.wait()):
 		b.silent.Store(true)
 	}
 	return reply(w, r, fallback)
+}
+
+func (b *boundary) wait() time.Duration {
+	if b.silent.Load() {
+		return lanWait
+	}
+	return optionalWait
 }
 
 func usable(m *dns.Msg) bool {
 	return m != nil && (m.Rcode == dns.RcodeSuccess || m.Rcode == dns.RcodeNameError)
 }
 
-func reply(w dns.ResponseWriter, r *dns.Msg, rcode int) (int, error) {
+func reply(w dns.ResponseWriter, r *dns.Msg, rcode int, records ...dns.RR) (int, error) {
 	m := new(dns.Msg).SetRcode(r, rcode)
-	m.Authoritative, m.RecursionAvailable = true, true
+	m.Authoritative, m.RecursionAvailable, m.Answer = true, true, records
 	return dns.RcodeSuccess, w.WriteMsg(m)
 }

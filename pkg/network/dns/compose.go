@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/internal/contract/corefile"
+	"github.com/atollhq/atoll/pkg/network/resolvconf"
 )
 
 // base is what a Corefile is made of besides the additions.
@@ -16,6 +17,7 @@ type base struct {
 	Domain     string
 	Upstreams  []string
 	Search     []string
+	Host       HostSources
 	Ranges     []netip.Prefix
 	Hosts      []Host
 	Forwarders []Forwarder
@@ -142,7 +144,7 @@ func (b base) mainBlock(cluster corefile.Directive, overrides []corefile.Directi
 		{Name: "cache", Args: []string{"30"}, Body: [][]string{{"disable", "success", b.Domain}, {"disable", "denial", b.Domain}}},
 	}
 	if len(b.Hosts) > 0 {
-		// Without a file the plugin would serve the node's /etc/hosts.
+		// Without a file the plugin would serve the node's /etc/hosts, loopback addresses included.
 		defaults = append(defaults, b.hosts(corefile.Directive{Name: "hosts", Args: []string{"/dev/null"}, Body: [][]string{{"reload", "0"}}}))
 	}
 	for _, d := range defaults { // CoreDNS takes each of these once
@@ -150,16 +152,29 @@ func (b base) mainBlock(cluster corefile.Directive, overrides []corefile.Directi
 			all = append(all, d)
 		}
 	}
-	for _, f := range append(slices.Clone(b.Forwarders), Forwarder{Zone: ".", Servers: b.Upstreams}) {
+	for _, f := range b.Forwarders {
 		if len(f.Servers) > 0 {
 			forwards = append(forwards, corefile.Directive{
 				Name: "forward", Args: append([]string{f.Zone}, f.Servers...), Body: [][]string{{"max_concurrent", "1000"}},
 			})
 		}
 	}
+	if len(b.Upstreams) > 0 {
+		forwards = append(forwards, b.hostForward())
+	}
 	// The first forward that matches gets the query, so longer zones must come first.
 	slices.SortStableFunc(forwards, func(x, y corefile.Directive) int { return cmp.Compare(zoneLength(y), zoneLength(x)) })
 	return append(all, forwards...)
+}
+
+// hostForward asks the servers in their order, as the C library does: only the first may know the LAN's names.
+func (b base) hostForward() corefile.Directive {
+	body := [][]string{{"max_concurrent", "1000"}, {"policy", "sequential"}, {"failover", "SERVFAIL", "REFUSED"}}
+	if (resolvconf.File{Servers: b.Upstreams[:1]}).HasStub() {
+		// Without the uplink a stub fails the health check, which asks for the root, and still answers for the LAN.
+		body = append(body, []string{"max_fails", "0"})
+	}
+	return corefile.Directive{Name: "forward", Args: append([]string{"."}, b.Upstreams...), Body: body}
 }
 
 func zoneLength(forward corefile.Directive) int {

@@ -3,8 +3,9 @@
 // It listens on the node's own address in the pod range, port 53, which nobody reaches without a route to pods. The Service kube-dns
 // points to it through an EndpointSlice that each node writes for itself; queries are spread over the ready nodes
 // while package localdns does not keep them on their own.
-// Names outside the cluster go to the servers in the host's resolv.conf, or else to those of the other nodes. When
-// there are none, such names fail at once. The site's own names never depend on those servers.
+// Names outside the cluster resolve as on the host: from its hosts file and Avahi, and then from the servers in its
+// resolv.conf, a stub resolver included. A host without servers uses those of the other nodes. When there are none,
+// such names fail at once. The site's own names never depend on those servers.
 //
 // Additions come from files on the node, from K3s's ConfigMap coredns-custom and from the site's hosts and forwarders,
 // and win in that order. Each is tried in a second CoreDNS before it goes live. One that fails is reported and
@@ -58,7 +59,8 @@ type Config struct {
 	Listen     func(context.Context) (netip.Addr, error) // waits for the address to listen on
 	Domain     string
 	Kubeconfig string
-	ResolvConf string // the host's
+	ResolvConf string // the value of --resolv-conf
+	Host       HostSources
 	Custom     string // directory of the node's *.override and *.server files
 	// Started is called after CoreDNS has been set up, which takes klog's output for itself.
 	Started func()
@@ -197,7 +199,7 @@ func (s *Server) read(addr netip.Addr) desired {
 	host := s.resolvConf()
 	d := desired{base: base{
 		Listen: addr, Domain: s.cfg.Domain, Upstreams: host.Servers, Hosts: site.Hosts, Forwarders: site.Forwarders,
-		Search: host.Search, Ranges: s.cfg.Ranges,
+		Search: host.Search, Ranges: s.cfg.Ranges, Host: s.cfg.Host,
 	}}
 	d.sources, d.notes = sources(s.cfg.Custom, site.ConfigMap)
 	if len(d.sources)+len(site.Hosts)+len(site.Forwarders) > 0 && len(site.Clients) > 0 {
@@ -207,14 +209,15 @@ func (s *Server) read(addr netip.Addr) desired {
 	return d
 }
 
-// resolvConf adds the other nodes' search domains to the host's, and their name servers if the host has none.
+// resolvConf adds the other nodes' search domains to the host's, and their name servers if none is known
+// outside the host. A stub resolver may have no server behind it.
 func (s *Server) resolvConf() resolvconf.File {
-	own := resolvconf.Read(s.cfg.ResolvConf)
+	own := resolvconf.OfHost(s.cfg.ResolvConf)
 	var peers resolvconf.File
 	if s.cfg.Peers != nil {
 		peers.Servers, peers.Search = s.cfg.Peers()
 	}
-	if len(own.Servers) > 0 {
+	if len(own.WithoutStubs().Servers) > 0 {
 		peers.Servers = nil
 	}
 	return own.Merge(peers)

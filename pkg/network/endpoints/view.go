@@ -53,6 +53,8 @@ type Config struct {
 	Paused    func() []types.UID                                   // local pods that are frozen, whatever their probes say
 	// BalancerAddress returns the address at which this node serves a LoadBalancer Service, or "" if it does not.
 	BalancerAddress func(*corev1.Service, *corev1.Node) string
+	// Withhold returns a Service without what kube-proxy must not publish. It may be nil.
+	Withhold func(*corev1.Service) *corev1.Service
 }
 
 // View is the component that maintains the node's view.
@@ -261,6 +263,9 @@ func (v *View) publish(o observation) {
 		}
 	}
 	for i, svc := range s.services {
+		if v.cfg.Withhold != nil {
+			svc = v.cfg.Withhold(svc)
+		}
 		s.services[i] = offMainLAN(svc)
 	}
 	s.avoidFailingNodes(v.cfg.NodeName)

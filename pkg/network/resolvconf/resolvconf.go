@@ -1,4 +1,4 @@
-// Package resolvconf reads the name servers and search domains of a resolv.conf.
+// Package resolvconf reads the name servers, search domains and options of a resolv.conf.
 package resolvconf
 
 import (
@@ -12,17 +12,20 @@ import (
 const (
 	maxServers = 15 // CoreDNS forwards to no more
 	maxDomains = 32 // the kubelet passes no more to a pod
+	maxOptions = 32
 )
 
 // plainName matches domains and interface names that are safe in a Corefile.
 var plainName = regexp.MustCompile(`^[\w-]{1,63}(\.[\w-]{1,63})*$`)
 
+var plainOption = regexp.MustCompile(`^[\w:-]+$`)
+
 // File is the part of a resolv.conf that the cluster DNS uses.
 type File struct {
-	// Servers leaves out loopback addresses, which pods cannot reach.
 	Servers []string
 	// Search is in lower case, without final dots.
-	Search []string
+	Search  []string
+	Options []string
 }
 
 // Read parses a file. A missing or unreadable file is empty, as it is for the C library.
@@ -31,7 +34,7 @@ func Read(path string) File {
 	return Parse(string(data))
 }
 
-// Parse skips what is invalid. As in the kubelet, the last search line wins and a domain line has no effect.
+// Parse skips what is invalid. As in the C library, the last search or domain line wins.
 func Parse(text string) File {
 	var f File
 	for line := range strings.Lines(text) {
@@ -40,10 +43,12 @@ func Parse(text string) File {
 		case len(fields) < 2:
 		case fields[0] == "nameserver":
 			addr, err := netip.ParseAddr(fields[1])
-			if err == nil && !addr.IsLoopback() && (addr.Zone() == "" || plainName.MatchString(addr.Zone())) {
+			if err == nil && (addr.Zone() == "" || plainName.MatchString(addr.Zone())) {
 				f.Servers = add(f.Servers, maxServers, addr.String())
 			}
-		case fields[0] == "search":
+		case fields[0] == "options":
+			f.Options = add(f.Options, maxOptions, slices.DeleteFunc(fields[1:], func(o string) bool { return !plainOption.MatchString(o) })...)
+		case fields[0] == "search", fields[0] == "domain":
 			f.Search = nil
 			for _, domain := range fields[1:] {
 				domain = strings.ToLower(strings.TrimSuffix(domain, "."))
@@ -56,7 +61,7 @@ func Parse(text string) File {
 	return f
 }
 
-// Merge returns f with the entries of other appended.
+// Merge returns the servers and search domains of f, and then those of other.
 func (f File) Merge(other File) File {
 	return File{Servers: add(f.Servers, maxServers, other.Servers...), Search: add(f.Search, maxDomains, other.Search...)}
 }
@@ -70,7 +75,15 @@ func (f File) String() string {
 	if len(f.Search) > 0 {
 		lines = append(lines, "search "+strings.Join(f.Search, " "))
 	}
+	if len(f.Options) > 0 {
+		lines = append(lines, "options "+strings.Join(f.Options, " "))
+	}
 	return strings.Join(lines, "\n")
+}
+
+func isStub(server string) bool {
+	addr, _ := netip.ParseAddr(server) // the zero address is not on loopback
+	return addr.IsLoopback()
 }
 
 func add(list []string, limit int, entries ...string) []string {

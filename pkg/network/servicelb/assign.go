@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -13,7 +14,8 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/owner"
 	"github.com/atollhq/atoll/internal/contract/settings"
-	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/network/ports"
 )
 
 // Class is the spec.loadBalancerClass of Services that must be served by this package even if another one is the default.
@@ -41,14 +43,15 @@ type Port struct {
 	UsedBy   string // for people: "SSH"
 }
 
-// Reserved are the ports on which every node listens on its own addresses; apiPort is that of the Kubernetes API.
-func Reserved(apiPort int) []Port {
-	return []Port{
-		{corev1.ProtocolTCP, 22, "SSH"},
-		{corev1.ProtocolTCP, int32(apiPort), "the Kubernetes API"}, //nolint:gosec // a port
-		{corev1.ProtocolTCP, 10250, "kubelet"},
-		{corev1.ProtocolTCP, api.PeerPort, "replicated volumes"},
+// Reserved returns the ports on which the nodes listen at their own addresses.
+func Reserved(cfg config.Config) []Port {
+	all := []Port{{corev1.ProtocolTCP, 22, "SSH"}}
+	for _, r := range ports.Reserved(cfg) {
+		if r.OnLAN() {
+			all = append(all, Port{corev1.Protocol(strings.ToUpper(r.Protocol)), int32(r.Number), r.UsedBy}) //nolint:gosec // a port
+		}
 	}
+	return all
 }
 
 // Key names a Service.

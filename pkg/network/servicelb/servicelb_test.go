@@ -22,6 +22,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
 )
 
@@ -278,7 +279,7 @@ func TestAssign(t *testing.T) {
 				row.nodes = three()
 			}
 			check := func() {
-				got := servicelb.Assign(row.services, row.nodes, row.endpoints, servicelb.Reserved(6443))
+				got := servicelb.Assign(row.services, row.nodes, row.endpoints, servicelb.Reserved(config.Config{HTTPSPort: 6443}))
 				if len(got) != len(row.want) {
 					t.Errorf("%d decisions, want %d: %v", len(got), len(row.want), got)
 				}
@@ -321,7 +322,7 @@ func TestFront(t *testing.T) {
 			AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{{NodeName: &where}},
 		}
 		services := []*corev1.Service{row.svc}
-		decisions := servicelb.Assign(services, nodes, []*discoveryv1.EndpointSlice{slice}, servicelb.Reserved(6443))
+		decisions := servicelb.Assign(services, nodes, []*discoveryv1.EndpointSlice{slice}, servicelb.Reserved(config.Config{HTTPSPort: 6443}))
 		servicelb.Front(decisions, services, row.shared)
 		if got := fmt.Sprint(decisions[servicelb.Key{Namespace: "shop", Name: "web"}].Addresses); got != row.want {
 			t.Errorf("%s: %s, want %s", row.name, got, row.want)
@@ -368,7 +369,7 @@ func TestForeignServices(t *testing.T) {
 
 // An ingress wants 443. Where the API listens there, giving it away would lead kubectl, agents and the other servers to the ingress.
 func TestPortOfTheAPIIsReserved(t *testing.T) {
-	got := servicelb.Assign([]*corev1.Service{service("d/ingress", 1, "443"), service("d/free", 1, "6443")}, three(), nil, servicelb.Reserved(443))
+	got := servicelb.Assign([]*corev1.Service{service("d/ingress", 1, "443"), service("d/free", 1, "6443")}, three(), nil, servicelb.Reserved(config.Config{HTTPSPort: 443}))
 	if d := got[servicelb.Key{Namespace: "d", Name: "ingress"}]; d.Reason != servicelb.PortReserved || len(d.Addresses) > 0 {
 		t.Errorf("on the port of the API: %+v", d)
 	}
@@ -379,7 +380,7 @@ func TestPortOfTheAPIIsReserved(t *testing.T) {
 
 // A Service on this port would receive the connections between the copies of volumes, and all writes would stop.
 func TestPortOfTheReplicatorIsReserved(t *testing.T) {
-	got := servicelb.Assign([]*corev1.Service{service("d/app", 1, "10269")}, three(), nil, servicelb.Reserved(6443))
+	got := servicelb.Assign([]*corev1.Service{service("d/app", 1, "10269")}, three(), nil, servicelb.Reserved(config.Config{HTTPSPort: 6443}))
 	if d := got[servicelb.Key{Namespace: "d", Name: "app"}]; d.Reason != servicelb.PortReserved || len(d.Addresses) > 0 {
 		t.Errorf("the decision is %+v", d)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/pkg/host/timesync"
 	"github.com/atollhq/atoll/pkg/network/dns/clusterdns"
 	"github.com/atollhq/atoll/pkg/network/nodeip"
+	"github.com/atollhq/atoll/pkg/network/resolvconf"
 	"github.com/atollhq/atoll/pkg/node/layout"
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/status/diagnose/collect"
@@ -36,7 +37,7 @@ func (s *Service) Diagnose(ctx context.Context, r diagnose.Request, ask func(con
 	subject := collect.Node{
 		Config: cfg, Version: version.Version, Built: version.BuiltAt(), Environ: s.cfg.Environ,
 		Status: ask, API: api, NTP: s.askNTP,
-		Router: router, Proxy: s.cfg.Egress().Proxy, HubConnected: hubOnline, ResolvConf: clusterdns.HostResolvConf(cfg.ResolvConf),
+		Router: router, Proxy: s.cfg.Egress().Proxy, HubConnected: hubOnline, ResolvConf: resolvconf.Upstream(cfg.ResolvConf),
 		ServiceLog: func(ctx context.Context, maxBytes int64) ([]byte, error) {
 			return collect.ServiceLog(ctx, config.InstalledService(config.ServiceFile), logFiles, maxBytes)
 		},

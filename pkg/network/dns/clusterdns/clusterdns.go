@@ -3,12 +3,8 @@
 package clusterdns
 
 import (
-	"log/slog"
 	"net/netip"
-	"os"
-	"strings"
 
-	"github.com/atollhq/atoll/internal/atomicfile"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/pkg/network/dns"
 )
@@ -28,33 +24,4 @@ func Site(d settings.Document, clusterCIDR netip.Prefix, resolvConf string) dns.
 		}
 	}
 	return site
-}
-
-// HostResolvConf returns the resolv.conf for names outside the cluster. configured is the value of --resolv-conf. Pods
-// cannot reach a stub resolver on loopback, so systemd-resolved's list of upstream servers replaces such a file.
-func HostResolvConf(configured string) string {
-	if configured != "" {
-		return configured
-	}
-	const host, resolved = "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"
-	data, err := os.ReadFile(host)
-	if err == nil && strings.Contains(string(data), "nameserver 127.") {
-		if _, err := os.Stat(resolved); err == nil {
-			return resolved
-		}
-	}
-	return host
-}
-
-// PodResolvConf returns the file for pods with dnsPolicy Default. If the host has none, PodResolvConf writes an empty
-// one at fallback, because the kubelet starts no pod without the file.
-func PodResolvConf(configured, fallback string, log *slog.Logger) string {
-	host := HostResolvConf(configured)
-	if _, err := os.Stat(host); err == nil {
-		return host
-	}
-	if _, err := atomicfile.WriteIfChanged(fallback, []byte("# this host has no resolv.conf\n"), 0o644); err != nil {
-		log.Warn("cannot write an empty resolv.conf", "err", err)
-	}
-	return fallback
 }

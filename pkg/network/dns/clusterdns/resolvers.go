@@ -32,7 +32,7 @@ const (
 // all nodes, so each needs name servers, and must know every search domain.
 type Resolvers struct {
 	NodeName   string
-	ResolvConf string
+	ResolvConf string // the value of --resolv-conf
 	Site       func() dns.Site
 	Nodes      corelisters.NodeLister
 	Client     kubernetes.Interface
@@ -58,7 +58,7 @@ func (r Resolvers) publish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	own := resolvconf.Read(r.ResolvConf).String()
+	own := resolvconf.OfHost(r.ResolvConf).String()
 	if stored, ok := self.Annotations[resolvConfAnnotation]; ok && stored == own {
 		return nil
 	}
@@ -80,7 +80,7 @@ func (r Resolvers) peers() (merged resolvconf.File, lacking []string) {
 		if len(file.Servers) == 0 && registration.Ready(node) {
 			lacking = append(lacking, node.Name)
 		}
-		merged = merged.Merge(file)
+		merged = merged.Merge(file.WithoutStubs())
 	}
 	return merged, lacking
 }
@@ -98,7 +98,7 @@ func (r Resolvers) Problems() []error {
 		return nil
 	}
 	err := fmt.Errorf("node %s has no name server for pods, and uses those of the other nodes: %s", r.NodeName, strings.Join(servers, ", "))
-	return []error{remedy.Wrap(err, "add one that is not on loopback to %s, or check this node's DHCP client", r.ResolvConf)}
+	return []error{remedy.Wrap(err, "add one to %s, or check this node's DHCP client", resolvconf.Upstream(r.ResolvConf))}
 }
 
 // Notes names the other nodes that have that problem.
@@ -111,7 +111,7 @@ func (r Resolvers) Notes() []error {
 	return []error{remedy.Wrap(err, "run `sudo atoll status` there")}
 }
 
-func (r Resolvers) hasOwn() bool { return len(resolvconf.Read(r.ResolvConf).Servers) > 0 }
+func (r Resolvers) hasOwn() bool { return len(resolvconf.OfHost(r.ResolvConf).Servers) > 0 }
 
 // replaced reports whether the site's settings name the servers for outside names.
 func (r Resolvers) replaced() bool {

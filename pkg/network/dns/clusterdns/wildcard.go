@@ -29,7 +29,7 @@ const (
 
 // Wildcards is the component that finds search domains which answer for every name.
 type Wildcards struct {
-	ResolvConf string
+	ResolvConf string                                    // the value of --resolv-conf
 	Server     func(context.Context) (netip.Addr, error) // waits for the address of this node's DNS server
 
 	mu              sync.Mutex
@@ -47,10 +47,10 @@ func (w *Wildcards) Run(ctx context.Context, ready func()) error {
 	if err != nil {
 		return nil //nolint:nilerr // only when ctx has ended
 	}
-	seen := resolvconf.Read(w.ResolvConf)
+	seen := resolvconf.OfHost(w.ResolvConf)
 	var checked time.Time
 	for range loop.Every(ctx, wildcardPoll) {
-		if file := resolvconf.Read(w.ResolvConf); file.String() != seen.String() {
+		if file := resolvconf.OfHost(w.ResolvConf); file.String() != seen.String() {
 			seen, checked = file, time.Time{}
 		} else if w.due(time.Since(checked)) {
 			w.check(ctx, netip.AddrPortFrom(server, 53).String(), file.Search)
