@@ -14,7 +14,7 @@ import (
 // pair is an unencrypted site and an encrypted one, which run at the same time.
 type pair [2]*site
 
-// compareEncryption prints the table of docs/site/encryption.md.
+// compareEncryption prints what disk encryption costs a volume.
 func compareEncryption(ctx context.Context, o options) (err error) {
 	var sites pair
 	for i, mode := range []string{"", "tpm"} {
