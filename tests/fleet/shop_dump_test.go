@@ -58,7 +58,7 @@ const (
 // Bulk work beside the database, on disks that it saturates, ends with nothing moved and next to no sale refused.
 func TestShopSellsThroughBulkWork(t *testing.T) {
 	tier.Soak(t, 12*time.Minute)
-	opened := openShop(t, shopOptions{sickly: true, customers: true})
+	opened := openShop(t, shopOptions{sickly: true, customers: true, editFiles: placeByLabels(t)})
 	run := func(name string, speed int64, work func(*shop, shopLayout)) {
 		t.Run(fmt.Sprintf("%s-%d", name, speed), func(t *testing.T) {
 			s := opened.in(t)
@@ -73,9 +73,12 @@ func TestShopSellsThroughBulkWork(t *testing.T) {
 	}
 	run(string(toDatabaseClaim), 40, func(s *shop, l shopLayout) { s.dump(l, toDatabaseClaim, 3, 250) })
 	run("image", 40, (*shop).importLargeImage)
+	// The first file fills the queue before its writer is known, which would make a leader hand over. Under cgroup v1
+	// the kernel's own writeback has no limit, so each file is flushed before that begins.
+	opened.choosePatient(placeDB)
 	run("long-queue", 40, func(s *shop, l shopLayout) {
 		s.lengthenQueue(l.db)
-		if events := s.dump(l, toEmptyDir, 4, 700); !slices.Contains(events, "WritesSlowed") {
+		if events := s.dump(l, toEmptyDir, 20, 100); !slices.Contains(events, "WritesSlowed") {
 			s.t.Errorf("the dump has the events %v", events)
 		}
 	})
