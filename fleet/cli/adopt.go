@@ -67,7 +67,7 @@ func fleetAdopt(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "hub-reach", Usage: "highest role that users get through the hub: admin, operator, viewer or off", DefaultText: "admin"},
 			&cli.StringFlag{Name: "hub-ca-file", Usage: "further CAs that the agent trusts for the hub, such as that of a proxy, in PEM"},
 			&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for the site to connect", Value: 5 * time.Minute},
-			outputFlag(allFormats+", for --plan"), fetchFlag(),
+			outputFlag(allFormats), fetchFlag(),
 		),
 		Action: func(c *cli.Context) error {
 			a := &adoption{c: c, s: s}

@@ -76,7 +76,7 @@ func foreigners() []foreign {
 		{"kube-cloud-controller-arg", true, nil, noCloud, remove},
 		{"kube-controller-arg", true, nil, "K3s itself renamed it", "use kube-controller-manager-arg"},
 		{"helm-job-image", true, nil, noHelm, remove},
-		{"embedded-registry", false, off, "atoll has no registry mirror between nodes", "remove it, and put image archives into agent/images of the data directory or name a mirror in registries.yaml"},
+		{"embedded-registry", false, off, "nodes copy images from each other without it", remove},
 		{"supervisor-metrics", false, off, "the metrics of the Kubernetes components are at /metrics of the API server, for authorised users", remove},
 
 		{"docker", false, off, oneRuntime, "remove it; images of Docker can be loaded with docker save and atoll ctr images import"},
