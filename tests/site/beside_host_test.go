@@ -63,7 +63,7 @@ func installProgram(t *testing.T, name string, nodes ...*lab.Node) string {
 }
 
 func TestAppsBesideTheHost(t *testing.T) {
-	tier.Soak(t, 5*time.Minute)
+	tier.Soak(t, 6*time.Minute)
 	needtest.Tools(t, "dnsmasq", "curl")
 	l := lab.New(t, lab.Options{Binary: os.Getenv(envBinary), Nodes: 2})
 	s := besideHost{lab: l, n1: l.Site(1).Node(1), n2: l.Site(1).Node(2)}
@@ -91,7 +91,7 @@ func TestAppsBesideTheHost(t *testing.T) {
 	t.Run("a pod binds first", s.bindsFirst)
 	t.Run("a dead agent is reported", func(t *testing.T) {
 		must(t, s.n2.Kill(t.Context()))
-		wantStatus(t, 2*time.Minute, s.n1, "agent n2 is down")
+		wantStatus(t, 5*time.Minute, s.n1, "agent n2 is down") // one node of two is no minority, and is marked after three minutes
 	})
 }
 
