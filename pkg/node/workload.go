@@ -103,7 +103,7 @@ func (n *Node) kubelet(evictions *kubelet.Evictions, guard *podguard.Guard) run.
 		}
 		return kubelet.New(kubelet.Config{
 			ConfigFile: n.paths.KubeletConfig, Args: n.kubeletArgs(), UserArgs: n.cfg.KubeletArgs, FeatureGates: kubeargs.FeatureGates,
-			Evictions: evictions, LocateVolume: localpath.Locator(n.cfg.StoragePath()),
+			Evictions: evictions, Note: n.note, LocateVolume: localpath.Locator(n.cfg.StoragePath()),
 			AwaitStart: func(ctx context.Context, pod types.UID) {
 				guard.AwaitStart(ctx, pod)
 				n.ups.AwaitStart(ctx, pod)

@@ -43,6 +43,8 @@ type Config struct {
 	BeforeSandbox func(pod types.UID)
 	// Evictions, if set, changes the order of evictions, and lets the node evict pods.
 	Evictions *Evictions
+	// Note, if set, is told what the status page should say for as long as the process runs.
+	Note func(error)
 }
 
 // New returns the component. It is ready when its health endpoint answers.
@@ -101,7 +103,12 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 			return fmt.Errorf("prepare: %w", err)
 		}
 	}
-	removeTornVolumeRecords(server.RootDirectory, cmp.Or(k.log, slog.Default()))
+	orderByAttempt(deps)
+	removeTorn(server.RootDirectory, volumeRecords, cmp.Or(k.log, slog.Default()))
+	if torn := removeTorn(server.RootDirectory, checkpoints, cmp.Or(k.log, slog.Default())); len(torn) > 0 && k.cfg.Note != nil {
+		k.cfg.Note(remedy.Wrap(fmt.Errorf("damaged checkpoints of the kubelet were rebuilt at this start: %s", strings.Join(torn, ", ")),
+			"nothing for now; if this recurs after power cuts, the disk ignores flushes and should be replaced"))
+	}
 	go process.AwaitHealthy(ctx, fmt.Sprintf("http://%s:%d/healthz", server.HealthzBindAddress, server.HealthzPort), ready)
 	return app.Run(ctx, server, deps, utilfeature.DefaultFeatureGate)
 }

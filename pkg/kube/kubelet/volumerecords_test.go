@@ -28,7 +28,7 @@ func TestOnlyTornVolumeRecordsAreRemoved(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		removeTornVolumeRecords(root, slog.New(slog.DiscardHandler))
+		removeTorn(root, volumeRecords, slog.New(slog.DiscardHandler))
 		_, err = os.Stat(path)
 		if (err == nil) != row.kept {
 			t.Errorf("%s: stat returns %v, want kept %t", row.name, err, row.kept)
