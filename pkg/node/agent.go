@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/apiservers"
 	"github.com/atollhq/atoll/pkg/node/join"
 	"github.com/atollhq/atoll/pkg/security/pki"
+	"github.com/atollhq/atoll/pkg/status/health"
 )
 
 // RunAgent runs a node without control plane until ctx ends or a part fails that cannot be started again.
@@ -94,6 +95,7 @@ func (n *Node) runMember(ctx context.Context, agent *formation.Agent, cluster fo
 	n.member = &members
 	n.mu.Unlock()
 	members.Add(agent.Keeper(), run.Restartable())
+	members.Add(health.ClockWatch(time.Now, clockWatchEvery))
 	members.Add(run.Func("name", func(ctx context.Context, ready func()) error {
 		ready()
 		return agent.KeepName(ctx)

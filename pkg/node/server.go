@@ -182,7 +182,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 
 	parts := &run.Group{Log: n.log}
 	parts.Add(n.renewer(), run.Restartable())
-	parts.Add(health.ClockWatch(time.Now, time.Minute))
+	parts.Add(health.ClockWatch(time.Now, clockWatchEvery))
 	supervisor, err := n.supervisor(mux, site)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package node
 
 import (
 	"os"
+	"time"
 
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/formation"
@@ -11,6 +12,9 @@ import (
 	"github.com/atollhq/atoll/pkg/network/peers"
 	"github.com/atollhq/atoll/pkg/status"
 )
+
+// clockWatchEvery lets a node restart within half a minute after its clock has gone back.
+const clockWatchEvery = 15 * time.Second
 
 // timeWatch compares a server's clock with the other servers and with sources outside the site, and answers other
 // nodes. It comes before everything that needs a roughly right clock, certificates above all.

@@ -21,7 +21,10 @@ func TestClockWatchEndsTheProcessOnlyWhenItMust(t *testing.T) {
 	}{
 		{"none", set(0), false},
 		{"a correction by minutes", set(20 * time.Minute), false},
-		{"back by minutes", set(-20 * time.Minute), false},
+		{"back by minutes", set(-20 * time.Minute), true},
+		{"back by two minutes", set(-2 * time.Minute), false},
+		{"ahead for a moment", func(minute int) time.Duration { return map[int]time.Duration{3: 2 * time.Hour}[minute] }, false},
+		{"ahead for a while", func(minute int) time.Duration { return map[int]time.Duration{3: time.Hour, 4: time.Hour}[minute] }, true},
 		{"a week", set(7 * day), false},
 		{"from 1970 to now", set(56 * 365 * day), true},
 		{"back by a year", set(-365 * day), true},
