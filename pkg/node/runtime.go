@@ -8,10 +8,12 @@ import (
 
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/run"
+	"github.com/atollhq/atoll/pkg/failover/podfreezer"
 	"github.com/atollhq/atoll/pkg/host/machine"
 	"github.com/atollhq/atoll/pkg/images/imagepull"
 	"github.com/atollhq/atoll/pkg/images/preload"
 	"github.com/atollhq/atoll/pkg/runtime/containerd"
+	"github.com/atollhq/atoll/pkg/runtime/containerd/rebuild"
 	"github.com/atollhq/atoll/pkg/runtime/diskreserve"
 	"github.com/atollhq/atoll/pkg/runtime/runtimeclass"
 )
@@ -20,7 +22,10 @@ import (
 // containers and tells the API what it sees.
 func (n *Node) addRuntime(g *run.Group) (unpacked, loader *run.Handle) {
 	unpacked = g.Add(n.programs())
-	daemon := g.Add(n.containerd(), run.Needs(unpacked), run.Restartable())
+	databases := n.runtimeDatabases()
+	n.advise(databases.Notes)
+	daemon := g.Add(n.containerd(databases.Repair), run.Needs(unpacked), run.Restartable())
+	g.Add(databases.Recorder(ContainerdSocket), run.Needs(daemon))
 	g.Add(&diskreserve.Reserve{Dir: filepath.Join(n.paths.Containerd, "reserve"), Socket: ContainerdSocket, Log: n.log}, run.Needs(daemon), run.Restartable())
 	n.archives = n.imageLoader()
 	n.trouble(n.archives.Problems)
@@ -46,7 +51,23 @@ func (n *Node) programs() run.Component {
 	})
 }
 
-func (n *Node) containerd() run.Component {
+func (n *Node) runtimeDatabases() *rebuild.Databases {
+	return &rebuild.Databases{
+		Root: n.paths.Containerd, State: RunDir + "/containerd", Catalog: n.paths.ImageCatalog, Log: n.log,
+		Inspector: []string{ownProgram, "containerd", containerd.InspectCommand},
+		StopPods: func(ctx context.Context) error {
+			if err := (podfreezer.Cgroups{}).KillAll(); err != nil {
+				return err
+			}
+			if err := rebuild.ReleaseNetworks(ctx, n.bundle.Paths().CNI, "/opt/cni/bin"); err != nil {
+				n.log.Warn("addresses or host ports of former pods may stay taken until a reboot", "err", err)
+			}
+			return nil
+		},
+	}
+}
+
+func (n *Node) containerd(repair func(context.Context) error) run.Component {
 	b := n.bundle.Paths()
 	var daemon *containerd.Daemon
 	n.pulls = imagepull.New(imagepull.Config{
@@ -65,7 +86,7 @@ func (n *Node) containerd() run.Component {
 			NVIDIARuntime: containerd.FindNVIDIARuntime(),
 		},
 		Executable: ownProgram, ConfigFile: n.paths.ContainerdConfig, LogFile: n.paths.ContainerdLog, Path: os.Getenv("PATH"),
-		Environment: n.pulls,
+		Environment: n.pulls, Repair: repair,
 	}, n.log)
 	return daemon
 }

@@ -61,6 +61,7 @@ type Paths struct {
 	ContainerdImports            string // a glob
 	Registries                   string
 	Images, ImageRecord          string
+	ImageCatalog                 string // the images' names, for a rebuild of containerd's database
 	StagedImages                 string // the images assigned to this node
 	ImageDownloads               string // partial downloads from the hub
 	CNIConf, CNIConfDir          string
@@ -116,6 +117,7 @@ func New(data string) Paths {
 		ContainerdOpt:     agent("containerd", "opt"),
 		Images:            agent("images"),
 		ImageRecord:       agent("containerd", "loaded-images.json"),
+		ImageCatalog:      agent("containerd", "image-catalog.json"),
 		StagedImages:      agent("containerd", "staged-images.json"),
 		ImageDownloads:    agent("containerd", "downloads"),
 		CNIConf:           agent("etc", "cni", "net.d", "10-atoll.conflist"),

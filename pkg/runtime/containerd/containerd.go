@@ -37,6 +37,8 @@ type Config struct {
 	Path       string // PATH of the daemon and so of shims, runc and CNI plugins
 	// Environment is asked before each start of the daemon; nil gives it the environment of this process.
 	Environment Environment
+	// Repair, if set, is called before the first start of the daemon, and again after each failure.
+	Repair func(context.Context) error
 }
 
 // Environment prepares the daemon's environment, and any files that it reads at its start.
@@ -59,6 +61,11 @@ func (*Daemon) Name() string { return "containerd" }
 
 // Run implements run.Component.
 func (d *Daemon) Run(ctx context.Context, ready func()) error {
+	if d.cfg.Repair != nil {
+		if err := d.cfg.Repair(ctx); err != nil {
+			return err
+		}
+	}
 	for {
 		var request chan struct{}
 		if err := d.runOnce(ctx, ready, &request); err != nil || request == nil || ctx.Err() != nil {
@@ -107,6 +114,7 @@ func (d *Daemon) runOnce(ctx context.Context, ready func(), request *chan struct
 		return err
 	}
 	defer logFile.Close()
+	earlier, _ := logFile.Seek(0, io.SeekEnd) // at worst, an earlier daemon is quoted
 
 	environ := os.Environ()
 	if d.cfg.Environment != nil {
@@ -141,7 +149,7 @@ func (d *Daemon) runOnce(ctx context.Context, ready func(), request *chan struct
 	for up := serving; *request == nil && ctx.Err() == nil; {
 		select {
 		case err := <-exited:
-			return fmt.Errorf("containerd ended: %w; its last words: %s", orNil(err), lastLine(d.cfg.LogFile))
+			return fmt.Errorf("containerd ended: %w; its last words: %s", orNil(err), daemon.LastWords(tail(d.cfg.LogFile, earlier)))
 		case <-up:
 			up, restarts = nil, d.restarts
 		case <-time.After(time.Minute):
@@ -209,18 +217,18 @@ func withoutPath(env []string) []string {
 // maxLog is the size in bytes at which containerd's log is rotated; one old file is kept.
 const maxLog = 16 << 20
 
-// lastLine returns the end of a log for an error message, or "".
-func lastLine(path string) string {
+// tail returns the end of a log from offset on, or "". That is enough for the stack traces of all goroutines.
+func tail(path string, offset int64) string {
+	const most = 4 << 20
 	f, err := os.Open(path)
 	if err != nil {
 		return ""
 	}
 	defer f.Close()
-	const tail = 2048
-	if info, err := f.Stat(); err == nil && info.Size() > tail {
-		_, _ = f.Seek(-tail, io.SeekEnd)
+	size, _ := f.Seek(0, io.SeekEnd)
+	if offset > size { // the log was rotated
+		offset = 0
 	}
-	data, _ := io.ReadAll(io.LimitReader(f, tail))
-	lines := strings.Split(strings.TrimSpace(string(data)), "\n")
-	return lines[len(lines)-1]
+	data, _ := io.ReadAll(io.NewSectionReader(f, max(offset, size-most), most))
+	return string(data)
 }

@@ -11,6 +11,7 @@ import (
 	ctr "github.com/containerd/containerd/v2/cmd/ctr/app"
 
 	"github.com/atollhq/atoll/internal/lean"
+	"github.com/atollhq/atoll/pkg/runtime/containerd/rebuild"
 
 	// The parts of containerd that a Kubernetes node uses. Left out, against containerd's own list: block, btrfs, zfs, devmapper,
 	// erofs and native snapshotters, tracing, the restart monitor.
@@ -58,8 +59,14 @@ import (
 	_ "github.com/containerd/containerd/v2/plugins/transfer"
 )
 
+// InspectCommand, with a file, makes Main a rebuild.Databases.Inspector.
+const InspectCommand = "inspect-database"
+
 // Main is the containerd daemon; args are its own, the program's name first. It returns when the daemon has stopped.
 func Main(ctx context.Context, args []string) error {
+	if len(args) == 3 && args[1] == InspectCommand {
+		return rebuild.Inspect(ctx, args[2], os.Stdout)
+	}
 	// Containers inherit it, and the process that started this one may have been idle.
 	if err := lean.TightTimers(); err != nil {
 		slog.Warn("timers of containers may be late", "err", err)
