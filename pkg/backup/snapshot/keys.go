@@ -102,13 +102,29 @@ func ParseRecipients(texts []string) ([]age.Recipient, error) {
 // keyInDatastore is where servers of a site find the key that one of them has made.
 const keyInDatastore = "/atoll/snapshot-key"
 
-// ShareKey makes the site's key the same on all its servers: the first one in the datastore counts.
-func ShareKey(ctx context.Context, client *clientv3.Client, dataDir string) (Key, error) {
-	mine, err := EnsureKey(dataDir)
-	if err != nil {
+// restoreKey replaces a damaged key file with the datastore's copy. Without one it returns cause.
+func restoreKey(ctx context.Context, client *clientv3.Client, path string, cause error) (Key, error) {
+	text, err := os.ReadFile(path)
+	if _, damage := age.ParseIdentities(bytes.NewReader(text)); err != nil || damage == nil {
+		return Key{}, cause
+	}
+	shared, err := client.Get(ctx, keyInDatastore)
+	if err != nil || len(shared.Kvs) == 0 {
+		return Key{}, errors.Join(cause, err)
+	}
+	if err := atomicfile.Write(path, shared.Kvs[0].Value, 0o600); err != nil {
 		return Key{}, err
 	}
+	return LoadKey(path)
+}
+
+// ShareKey makes the site's key the same on all its servers: the first one in the datastore counts.
+func ShareKey(ctx context.Context, client *clientv3.Client, dataDir string) (Key, error) {
 	path := filepath.Join(dataDir, KeyFile)
+	mine, err := EnsureKey(dataDir)
+	if err != nil {
+		return restoreKey(ctx, client, path, err)
+	}
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return Key{}, fmt.Errorf("share the key for snapshots: %w", err)

@@ -175,7 +175,7 @@ func (m *Manifests) Run(ctx context.Context, ready func()) error {
 // ensureIdentity returns what is in the file, and makes it if needed.
 func ensureIdentity(file string) (string, error) {
 	data, err := os.ReadFile(file)
-	if text := strings.TrimSpace(string(data)); err == nil && text != "" {
+	if text := strings.Trim(string(data), "\x00 \t\r\n"); err == nil && text != "" {
 		return text, nil
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

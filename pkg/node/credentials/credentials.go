@@ -52,7 +52,8 @@ func (s Server) LoadSiteToken() (token sitetoken.Token, alone bool, err error) {
 		if token, err = s.currentSiteToken(given.Reveal()); err != nil {
 			return token, false, err
 		}
-		if readErr == nil && strings.TrimSpace(string(saved)) != token.Original().Full() {
+		_, damaged := sitetoken.Parse(string(saved)) // then the configured token replaces it
+		if damaged == nil && strings.TrimSpace(string(saved)) != token.Original().Full() {
 			if err := s.replaceSiteToken(); err != nil {
 				return token, false, err
 			}
@@ -60,8 +61,11 @@ func (s Server) LoadSiteToken() (token sitetoken.Token, alone bool, err error) {
 		return token, exists(s.Paths.BeganAlone), s.saveSiteToken(token)
 	}
 	if readErr == nil {
-		token, err = sitetoken.Parse(string(saved))
-		return token, token.Servers() == 1 || exists(s.Paths.BeganAlone), err
+		if token, err = sitetoken.Parse(string(saved)); err != nil {
+			return token, false, remedy.Instead(fmt.Errorf("read %s: %w", file, err),
+				"give the site's token as --token, or copy the file from another server; restore a lone server from a snapshot")
+		}
+		return token, token.Servers() == 1 || exists(s.Paths.BeganAlone), nil
 	}
 	if len(s.Config.Servers) > 0 {
 		return token, false, remedy.Wrap(errors.New("a server joins others with the token of their site only"), "print it on one of them with `atoll token site`, and give it as --token")

@@ -56,6 +56,7 @@ func ChooseName(cfg config.Config, p layout.Paths, log *slog.Logger) (Name, erro
 // savedName returns the name in the text that Save wrote, or "" if that was on another machine: one that shares no MAC
 // address with this one. If either list is empty, the machine is taken to be the same.
 func savedName(text string, macs []string) string {
+	text = text[:strings.LastIndexByte(text, '\n')+1] // a damaged file has no end of line where the damage begins
 	name, saved, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if saved := strings.Fields(saved); len(saved) > 0 && len(macs) > 0 && !slices.ContainsFunc(macs, func(mac string) bool { return slices.Contains(saved, mac) }) {
 		return ""
@@ -87,7 +88,10 @@ func hardwareMACs() (macs []string) {
 // ensureNodeID returns the eight characters that distinguish machines of the same name. The first start generates them.
 func ensureNodeID(file string) (string, error) {
 	data, err := os.ReadFile(file)
-	if id := strings.TrimSpace(string(data)); err == nil && id != "" {
+	if id := strings.TrimSpace(string(data)); err == nil && strings.ContainsRune(id, 0) {
+		return "", remedy.Wrap(fmt.Errorf("the node's id in %s is damaged", file),
+			"write the last eight characters of the node's name into the file, or remove it to join as a new node")
+	} else if err == nil && id != "" {
 		return id, nil
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
