@@ -45,10 +45,18 @@ const (
 	attempts = 200 // to find no thread where the jump is written
 )
 
-// Shift sets the wall clock of a process apart from the machine's. A later call replaces the difference, which is cut to whole seconds.
-func Shift(pid int, d time.Duration) error {
+// Supported returns ErrMachine if Shift would.
+func Supported() error {
 	if runtime.GOARCH != "amd64" {
 		return ErrMachine
+	}
+	return nil
+}
+
+// Shift sets the wall clock of a process apart from the machine's. A later call replaces the difference, which is cut to whole seconds.
+func Shift(pid int, d time.Duration) error {
+	if err := Supported(); err != nil {
+		return err
 	}
 	if err := shift(pid, int64(d/time.Second)); err != nil {
 		return fmt.Errorf("shift the clock of process %d: %w", pid, err)
