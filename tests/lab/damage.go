@@ -24,10 +24,12 @@ const (
 	Hollowed Damage = "hollowed"
 )
 
-// notAtolls are the directories that a boot empties or that tests use, and the files of layOut.
+// notAtolls are the directories that a boot empties or that tests use, the files of layOut, and stand-ins for the
+// host's commands.
 var notAtolls = []string{
 	"dev", "proc", "sys", "run", "tmp", "lab", "root",
 	"etc/hostname", "etc/hosts", "etc/machine-id", "etc/resolv.conf", "etc/passwd", "etc/group", "etc/os-release",
+	"etc/update", "etc/update-runs", "etc/update-fails", "usr/sbin",
 }
 
 // Files returns the regular files on the node's disk, except those of its operating system. Call it between PowerOn and

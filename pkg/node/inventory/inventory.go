@@ -6,6 +6,7 @@ package inventory
 
 import (
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -33,9 +34,12 @@ type Entry struct {
 	IfLost string
 }
 
+// unfinished matches what a power cut leaves of an atomic write. It counts as the file that it was to become.
+var unfinished = regexp.MustCompile(`/\.([^/]+)\.tmp-[0-9]+$`)
+
 // Find returns the entry of the file at an absolute path. Of several, it is the one with the most specific pattern.
 func Find(file string) (found Entry, ok bool) {
-	elements, best := strings.Split(file, "/"), 0
+	elements, best := strings.Split(unfinished.ReplaceAllString(file, "/$1"), "/"), 0
 	for _, e := range Files() {
 		for _, pattern := range e.Patterns {
 			if !path.IsAbs(pattern) {

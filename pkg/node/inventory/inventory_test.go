@@ -16,6 +16,7 @@ func TestTheMostSpecificPatternCounts(t *testing.T) {
 		"/var/lib/atoll/agent/etc/containerd/config.d/mine.toml":              inventory.Irreplaceable,
 		"/var/lib/atoll/agent/etc/containerd/config.d/registries.toml":        inventory.Rebuilt,
 		"/var/lib/atoll/agent/etc/new.json":                                   "",
+		"/var/lib/atoll/agent/.pod-addresses.json.tmp-123":                    inventory.Rebuilt,
 		"/var/lib/atoll/database":                                             "",
 	} {
 		if got, known := inventory.Find(file); got.Kind != want || known != (want != "") {
