@@ -88,6 +88,7 @@ func TestAppsBesideTheHost(t *testing.T) {
 	t.Run("TFTP", s.tftp)
 	t.Run("hostPort 53", s.hostPort53)
 	t.Run("the node's own ports are refused", s.refusals)
+	t.Run("a firewall is blamed only where there is one", s.blame)
 	t.Run("a pod binds first", s.bindsFirst)
 	t.Run("a dead agent is reported", func(t *testing.T) {
 		must(t, s.n2.Kill(t.Context()))
@@ -280,6 +281,17 @@ func (s besideHost) refusals(t *testing.T) {
 	on(t, s.n1, "atoll", "kubectl", "-n", "kube-system", "delete", "pod/taker", "service/taker")
 	must(t, refused(t.Context(), onPort22, "22/TCP"))
 	s.sell(t, 1)
+}
+
+func (s besideHost) blame(t *testing.T) {
+	nft(t, s.n2, fmt.Sprintf("add table ip other; add chain ip other pre { type nat hook prerouting priority -150; }; add rule ip other pre udp dport 53 dnat to %s:9", s.n2.Address()))
+	wantStatus(t, time.Minute, s.n2, "the host has no packet filter")
+	wantStatus(t, time.Minute, s.n1, "Try: test packets get no answer")
+	nft(t, s.n2, "flush table ip other; add chain ip other in { type filter hook input priority 0; }; add rule ip other in udp dport 53 drop")
+	wantStatus(t, time.Minute, s.n1, "Try: check the host's firewall on n2 (table ip other)")
+	nft(t, s.n2, "delete table ip other")
+	wantStatus(t, time.Minute, s.n1, "site: can trade")
+	s.till.await(t, time.Minute, s.n1, s.n2)
 }
 
 func (s besideHost) bindsFirst(t *testing.T) {
