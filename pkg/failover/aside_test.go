@@ -311,6 +311,22 @@ func TestASecondFaultEndsTheWait(t *testing.T) {
 	}
 }
 
+func TestASickServerThatIsNeededGetsPodsLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel(t, 1)
+		x := m.database()
+		cure := m.inflict(sicknesses()[1], x)
+		time.Sleep(30 * s)
+		m.inflict(sickness{run: lasting(faults{off: true})}, m.leader())
+		time.Sleep(2 * time.Minute)
+		if taints := m.node(x).Spec.Taints; len(taints) != 1 || taints[0].ToString() != unfit.Key+":PreferNoSchedule" {
+			t.Errorf("the sick server has the taints %v", taints)
+		}
+		cure()
+		m.within(time.Minute, "the cured server loses its taint", func() bool { return len(m.node(x).Spec.Taints) == 0 })
+	})
+}
+
 // The model checks all along that at most one server is set aside, and that the database never runs twice.
 func TestMixedFaults(t *testing.T) {
 	seeds := uint64(2)

@@ -71,7 +71,7 @@ func (n node) present() bool {
 }
 
 func (n node) healthy() bool {
-	if n.aside {
+	if n.aside || (n.poor && !n.standing.Exempt) {
 		return n.ready == corev1.ConditionTrue && n.standing.Sound
 	}
 	return n.present() && !n.standing.Unfit

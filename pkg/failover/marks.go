@@ -21,6 +21,7 @@ type marks struct {
 	mark    unfit.Mark // zero unless aside
 	vacated bool       // unfit.VacatedTaint
 	out     bool       // lostTaint
+	poor    bool       // poorTaint
 }
 
 // lostTaint makes Kubernetes evict all pods and release their volumes. With another value it is a person's, and stays.
@@ -30,6 +31,11 @@ func lostTaint() corev1.Taint {
 	return taint
 }
 
+// poorTaint sends new pods to a server that is back at work but still sick only if no other can take them.
+func poorTaint() corev1.Taint {
+	return corev1.Taint{Key: unfit.Key, Effect: corev1.TaintEffectPreferNoSchedule}
+}
+
 func sameTaint(a corev1.Taint) func(corev1.Taint) bool {
 	return func(b corev1.Taint) bool { return a.MatchTaint(&b) && a.Value == b.Value }
 }
@@ -37,7 +43,7 @@ func sameTaint(a corev1.Taint) func(corev1.Taint) bool {
 func marksOf(node *corev1.Node) marks {
 	return marks{
 		quiet: unfit.Silent(node), aside: unfit.Aside(node), mark: unfit.Of(node), vacated: unfit.Vacated(node),
-		out: slices.ContainsFunc(node.Spec.Taints, sameTaint(lostTaint())),
+		out: slices.ContainsFunc(node.Spec.Taints, sameTaint(lostTaint())), poor: slices.ContainsFunc(node.Spec.Taints, sameTaint(poorTaint())),
 	}
 }
 
@@ -71,6 +77,7 @@ func (m marks) patch(node *corev1.Node) (p markPatch) {
 	set(unfit.Taint(), m.aside)
 	set(unfit.VacatedTaint(), m.vacated)
 	set(lostTaint(), m.out)
+	set(poorTaint(), m.poor)
 	return p
 }
 

@@ -62,6 +62,7 @@ var transitions = []transition{
 	{"name another cause", []state{shunned, stopping, vacated}, reword},
 	{"shun", []state{serving}, shun},
 	{"stop shunning", []state{shunned}, readmit},
+	{"give it new pods", []state{serving}, trust},
 }
 
 // step is a transition that applies. The zero value changes nothing.
@@ -94,6 +95,13 @@ func readmit(n node, _ others) (marks, string) {
 		return marks{}, ""
 	}
 	return marks{}, "it answers again"
+}
+
+func trust(n node, _ others) (marks, string) {
+	if !n.poor || n.healthyFor < afterSickness.first {
+		return marks{}, ""
+	}
+	return marks{}, "healthy for " + rounded(n.healthyFor)
 }
 
 func takeOut(n node, o others) (marks, string) {
@@ -187,7 +195,7 @@ func restore(n node, o others) (marks, string) {
 	case n.aside && n.standing.Exempt:
 		return marks{}, "the servers can no longer be compared"
 	case o.lost:
-		return marks{}, "another server is lost, and a poor server is better than none"
+		return marks{poor: n.aside && !n.standing.Sound}, "another server is lost, and a poor server is better than none"
 	case o.unfit && n.standing.Sound:
 		return marks{}, "another server is worse"
 	case n.healthyFor >= retry.Exact(wait.first, wait.most, n.spells-1):
