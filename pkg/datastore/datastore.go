@@ -65,7 +65,10 @@ type Config struct {
 	// LearnersServe lets a member without a vote answer its clients as one with a vote does: the leader tells it how far to read. Its clients are
 	// served from the beginning, also while it is blank.
 	LearnersServe bool
-	FailPoint     func(label string) // nil outside tests
+	// DiskBusy reports whether the disk is busy for a known cause that is being cured. Its flushes then move no lead, and
+	// count in no percentile. It must not block. Nil: never.
+	DiskBusy  func() bool
+	FailPoint func(label string) // nil outside tests
 
 	Endpoint                  string // external database, in kine's form or an etcd's URL; may hold a password
 	CAFile, CertFile, KeyFile string // for the external database
@@ -79,7 +82,6 @@ func New(cfg Config, log *slog.Logger) *Store {
 	setDefault(&cfg.Heartbeat, 100*time.Millisecond)
 	setDefault(&cfg.Election, time.Second)
 	setDefault(&cfg.CompareEvery, 10*time.Minute)
-	setDefault(&cfg.SlowDiskAfter, 5*time.Minute)
 	setDefault(&cfg.MendWithin, time.Minute)
 	setDefault(&cfg.QuotaBytes, DefaultQuota)
 	return &Store{cfg: cfg, log: log}
@@ -94,8 +96,9 @@ func setDefault[T comparable](value *T, to T) {
 
 // Store is one member of a datastore.
 type Store struct {
-	cfg Config
-	log *slog.Logger
+	cfg  Config
+	log  *slog.Logger
+	lead leadState
 
 	mu        sync.Mutex
 	member    *member                     // while it serves

@@ -38,56 +38,6 @@ func TestSpaceVerdict(t *testing.T) {
 	}
 }
 
-func TestQuickerDisk(t *testing.T) {
-	const ms = time.Millisecond
-	for _, row := range []struct {
-		name   string
-		own    time.Duration
-		others map[uint64]time.Duration
-		want   uint64
-	}{
-		{"all alike", 80 * ms, map[uint64]time.Duration{2: 70 * ms, 3: 90 * ms}, 0},
-		{"quick enough", 50 * ms, map[uint64]time.Duration{2: ms, 3: ms}, 0},
-		{"much slower", 400 * ms, map[uint64]time.Duration{2: 20 * ms, 3: 10 * ms}, 3},
-		{"slower, not by much", 400 * ms, map[uint64]time.Duration{2: 80 * ms, 3: 90 * ms}, 0},
-		{"one is unknown", 400 * ms, map[uint64]time.Duration{2: 0, 3: 10 * ms}, 3},
-		{"all are unknown", 400 * ms, map[uint64]time.Duration{2: 0}, 0},
-		{"alone", 400 * ms, nil, 0},
-	} {
-		t.Run(row.name, func(t *testing.T) {
-			if got := quicker(row.own, row.others); got != row.want {
-				t.Errorf("%d, want %d", got, row.want)
-			}
-		})
-	}
-}
-
-// TestReluctance: leadership moves when somebody has been better all the time for five minutes.
-func TestReluctance(t *testing.T) {
-	for _, row := range []struct {
-		name   string
-		better []uint64 // each minute
-		want   []uint64
-	}{
-		{"nobody", []uint64{0, 0, 0, 0, 0, 0, 0}, []uint64{0, 0, 0, 0, 0, 0, 0}},
-		{"for five minutes", []uint64{2, 2, 2, 2, 2, 2}, []uint64{0, 0, 0, 0, 0, 2}},
-		{"with a break", []uint64{2, 2, 2, 2, 0, 2, 2, 2, 2, 2}, []uint64{0, 0, 0, 0, 0, 0, 0, 0, 0, 0}},
-		{"who is best may change", []uint64{2, 3, 2, 3, 2, 3}, []uint64{0, 0, 0, 0, 0, 3}},
-		{"it did not work", []uint64{2, 2, 2, 2, 2, 2, 2, 2}, []uint64{0, 0, 0, 0, 0, 2, 0, 0}},
-	} {
-		t.Run(row.name, func(t *testing.T) {
-			r, now := reluctance{patience: 5 * time.Minute}, time.Now()
-			var got []uint64
-			for i, better := range row.better {
-				got = append(got, r.heir(now.Add(time.Duration(i)*time.Minute), better))
-			}
-			if !slices.Equal(got, row.want) {
-				t.Errorf("%d, want %d", got, row.want)
-			}
-		})
-	}
-}
-
 func TestSlowDiskIsTold(t *testing.T) {
 	for _, row := range []struct {
 		name string

@@ -68,21 +68,13 @@ func (s *Store) LeaderID() uint64 {
 	return id
 }
 
-// TransferLeader hands leadership to the member that has the most of the log. Only the leader can.
+// TransferLeader hands leadership to the best-ranked member that follows the log. Only the leader can.
 func (s *Store) TransferLeader(ctx context.Context) error {
 	m := s.current()
 	if m == nil {
 		return group.ErrStopped
 	}
 	return m.group.TransferLeader(ctx, 0)
-}
-
-// AvoidLeader names a member that should lead only if no other can, or none with 0.
-func (s *Store) AvoidLeader(memberID uint64) {
-	m := s.current()
-	if m != nil {
-		m.group.Avoid(memberID)
-	}
 }
 
 // RequestLeadership asks the leader to hand over to this member, and does not wait for the result.

@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/atollhq/atoll/pkg/datastore/ranking"
 )
 
 // linkIsSlow reports whether the kernel, too, finds the round trip to a member slow. Pings also wait for a starved CPU.
 // A leader that yielded for that would take its load along, and the leadership would go round.
 func (m *member) linkIsSlow(ctx context.Context, id uint64) bool {
-	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	for _, other := range m.state.Members() {
 		if other.ID != id {
@@ -23,7 +25,7 @@ func (m *member) linkIsSlow(ctx context.Context, id uint64) bool {
 		}
 		quickest, known := kernelRoundTrip(conn)
 		_ = conn.Close()
-		return !known || quickest > slowRoundTrip
+		return !known || quickest > ranking.FineRoundTrip
 	}
 	return false
 }

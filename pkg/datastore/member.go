@@ -37,6 +37,7 @@ type member struct {
 	peers  *peer.Transport // nil without Peers
 	lessor *lease.Lessor
 	api    *etcdapi.API
+	lead   *leadState
 	proven chan struct{} // closed when this member may take part: see prove
 
 	leaderless atomic.Pointer[time.Time] // since when there is no leader; nil while there is one
@@ -48,7 +49,7 @@ type member struct {
 
 // open opens the state and the log. salvage: nobody else can give the data. Errors: ErrDamaged.
 func (s *Store) open(ctx context.Context, salvage bool) (_ *member, err error) {
-	m := &member{cfg: s.cfg, log: s.log, repaired: s.repaired, proven: make(chan struct{})}
+	m := &member{cfg: s.cfg, log: s.log, repaired: s.repaired, lead: &s.lead, proven: make(chan struct{})}
 	if _, err := os.Stat(unprovenFile(s.cfg.Dir)); errors.Is(err, fs.ErrNotExist) {
 		close(m.proven)
 	}
@@ -84,7 +85,7 @@ func (s *Store) open(ctx context.Context, salvage bool) (_ *member, err error) {
 	m.group, err = group.Open(ctx, group.Config{
 		Adopt: installed == nil,
 		Dir:   s.cfg.Dir, State: m.state, Transport: others,
-		Tick: s.cfg.Heartbeat, ElectionTicks: int(s.cfg.Election / s.cfg.Heartbeat), FailPoint: s.cfg.FailPoint,
+		Tick: s.cfg.Heartbeat, ElectionTicks: int(s.cfg.Election / s.cfg.Heartbeat), FailPoint: s.cfg.FailPoint, DiskBusy: s.cfg.DiskBusy,
 	}, s.log)
 	if err != nil {
 		return nil, fmt.Errorf("open datastore in %s: %w", s.cfg.Dir, err)
@@ -95,7 +96,7 @@ func (s *Store) open(ctx context.Context, salvage bool) (_ *member, err error) {
 		}
 	}
 	m.api = etcdapi.New(etcdapi.Deps{
-		State: m.state, Group: reader{m.group, m}, Degraded: m.degraded, Leases: m.lessor, Hub: hub, Leader: m.leaderConn, QuorumRoundTrip: m.quorumRoundTrip,
+		State: m.state, Group: reader{m.group, m}, Degraded: m.degraded, Leases: m.lessor, Hub: hub, Leader: m.leaderConn, Statement: m.statement,
 		TempDir: s.cfg.Dir, ProgressEvery: s.cfg.ProgressEvery, ElectionTime: s.cfg.Election, QuotaBytes: s.cfg.QuotaBytes, LearnersServe: s.cfg.LearnersServe, Log: s.log,
 	})
 	m.api.PeerServices(peerServices, m.group)
@@ -125,8 +126,7 @@ func (m *member) run(ctx context.Context, listeners []net.Listener, ready func()
 	parts.Add(run.Func("datastore-space", m.watchSpace))
 	parts.Add(run.Func("datastore-compare", m.compare))
 	parts.Add(run.Func("datastore-data", m.watchData))
-	parts.Add(run.Func("datastore-disks", m.watchDisks))
-	parts.Add(run.Func("datastore-links", m.watchLinks))
+	parts.Add(run.Func("datastore-lead", m.rank))
 	parts.Add(run.Func("datastore-first", m.prove))
 	parts.Add(run.Func("datastore-newcomers", m.meetNewcomers))
 	parts.Add(run.Func("datastore-publish", m.publish))

@@ -178,10 +178,8 @@ func TestLeading(t *testing.T) {
 func TestSlowDiskDoesNotLead(t *testing.T) {
 	nodes := cluster(t, 3)
 	slow := leaderOf(t, nodes)
-	slow.stop()
 	var delay atomic.Int64
-	slow.adjust = func(c *datastore.Config) {
-		c.SlowDiskAfter = 500 * time.Millisecond
+	slowDown := func(c *datastore.Config) {
 		c.Election = time.Minute // a write that outlasts this would trigger the stuck-write rule instead
 		c.FailPoint = func(label string) {
 			if label == "group:log:save:before" {
@@ -190,20 +188,28 @@ func TestSlowDiskDoesNotLead(t *testing.T) {
 		}
 	}
 	logged := make(listener, 1000)
-	slow.log = slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), logged), nil))
-	slow.start()
-	slow.awaitReady()
+	for _, n := range nodes {
+		n.stop()
+		n.adjust = func(c *datastore.Config) {
+			if c.SlowDiskAfter = 500 * time.Millisecond; n == slow {
+				slowDown(c)
+			}
+		}
+		n.log = slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), logged), nil))
+		n.start()
+		n.awaitReady()
+	}
 	decided := false // a busy machine causes elections too, so a new leader alone proves nothing
 	for began := time.Now(); ; time.Sleep(20 * time.Millisecond) {
 		leader, own := leaderOf(t, nodes), slow.store.Status().Group
 		for len(logged) > 0 {
-			decided = strings.Contains(<-logged, "leadership goes to a member with a quicker disk") || decided
+			decided = strings.Contains(<-logged, "the leader's disk is slow") || decided
 		}
 		switch {
 		case decided && leader != slow:
 			return
 		case time.Since(began) > 2*time.Minute:
-			t.Fatalf("the member with the slow disk decided to hand over: %v; its status: %+v", decided, own)
+			t.Fatalf("a member has asked for the lead: %v; the slow one's status: %+v", decided, own)
 		case leader != slow:
 			_, _ = leader.client.MoveLeader(t.Context(), own.ID) // repeated until the transfer succeeds
 			continue

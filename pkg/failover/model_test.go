@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -63,10 +64,11 @@ type machine struct {
 
 // model is a shop with one database. Its loop stands in for the kubelets, the scheduler and the StatefulSet controller.
 type model struct {
-	t        *testing.T
-	client   *fake.Clientset
-	machines []*machine
-	seed     uint64
+	t         *testing.T
+	client    *fake.Clientset
+	machines  []*machine
+	seed      uint64
+	preferred atomic.Pointer[machine] // as the leader
 
 	mu     sync.Mutex
 	random map[string]*rand.Rand  // by purpose
@@ -160,6 +162,9 @@ func (m *model) answers(x *machine) bool {
 
 // leader stands in for Raft and for the handover from an unfit leader.
 func (m *model) leader() *machine {
+	if x := m.preferred.Load(); x != nil && m.answers(x) && !unfit.Aside(m.node(x)) {
+		return x
+	}
 	for _, x := range m.machines {
 		if m.answers(x) && !unfit.Aside(m.node(x)) {
 			return x

@@ -7,6 +7,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
+	"github.com/atollhq/atoll/pkg/failover/liveness"
 	"github.com/atollhq/atoll/pkg/network/networks"
 	"github.com/atollhq/atoll/pkg/network/vip/virtualip"
 	"github.com/atollhq/atoll/pkg/status/health"
@@ -44,26 +45,17 @@ func (n *Node) addNetworkFilter(g *run.Group, unpacked *run.Handle) error {
 	return nil
 }
 
-// networkTakeover returns what brings the leadership, and so the virtual IPs, to a server that serves them better.
-func (n *Node) networkTakeover(site *siteServer, s virtualip.Server) run.Component {
+// leadFacts returns what helps the leadership, and so the virtual IPs, to the server that serves them best.
+func (n *Node) leadFacts(site *siteServer, s virtualip.Server) run.Component {
 	began := time.Now()
-	leader := func(ctx context.Context) string {
-		for _, server := range site.servers(ctx) {
-			if server.Leader {
-				return server.Name
+	return liveness.NewLead(site.fitness, liveness.LeadConfig{
+		Routes:   func() bool { return health.ServesTraffic(s.Components(), time.Since(began)) },
+		CheckAPI: s.API.Check, Lacks: n.networks.Lacks,
+		NoPods: func(ctx context.Context, leader string) []string {
+			if n.vip.Status() == nil && len(n.furtherNetworks()) == 0 {
+				return nil
 			}
-		}
-		return ""
-	}
-	return n.networks.Takeover(networks.Takeover{
-		Leader: leader,
-		Forwards: func(ctx context.Context) bool {
-			hasAddress := n.vip.Status() != nil || len(n.furtherNetworks()) > 0
-			return hasAddress && n.probe.OutdoesLeader(ctx, leader, n.asController)
+			return n.probe.Failing(ctx, leader, n.asController)
 		},
-		Ready: func(ctx context.Context) bool {
-			return !s.Unfit() && !n.probe.Fault().Failing() && health.ServesTraffic(s.Components(), time.Since(began)) && s.API.Check(ctx) == nil
-		},
-		Request: s.Datastore.RequestLeadership,
 	})
 }

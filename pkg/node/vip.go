@@ -21,7 +21,7 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 	if n.externalDatastore() {
 		return nil
 	}
-	local := &health.APIProbe{URL: n.cfg.LocalURL() + "/readyz", CAFile: n.paths.ServerCA.Cert, CertFile: n.paths.AgentClient, Leads: site.leads.Leads}
+	local := &health.APIProbe{URL: n.cfg.LocalURL() + "/readyz", CAFile: n.paths.ServerCA.Cert, CertFile: n.paths.AgentClient}
 	local.Servers = site.box.Servers
 	cfg := virtualip.Server{
 		NodeIP: n.addr, Memory: vip.InDatastore(site.client), Leadership: membership.Majority{Store: site.store}, Datastore: site.store, API: local, Components: g.Status,
@@ -54,6 +54,6 @@ func (n *Node) addVIP(g *run.Group, site *siteServer, store *run.Handle) error {
 		return err == nil && node.Spec.Unschedulable || supervisor.ShuttingDown(ctx)
 	}
 	g.Add(n.vip.Departure(cfg, leaving, n.log), run.Needs(store), run.StopWithin(virtualip.DepartureTimeout+time.Second))
-	g.Add(n.networkTakeover(site, cfg), run.Needs(store)) // stops before the departure, which it would undo
+	g.Add(n.leadFacts(site, cfg), run.Needs(store)) // stops before the departure, which it would undo
 	return nil
 }

@@ -182,7 +182,7 @@ func (s *shop) stallLeadersAPI() {
 	nft("add table ip stall; add chain ip stall in { type filter hook input priority 0; }; " +
 		"add rule ip stall in ip daddr 127.0.0.1 tcp dport 6443 tcp flags syn drop")
 	released := s.awaitLogged(began, "no longer holds the site's address", leader)
-	if yielded, ok := s.logged(began, "handing over the leadership", leader); !ok || released.Before(yielded) {
+	if yielded, ok := s.logged(began, "asking for the leadership", s.others(leader)...); !ok || released.Before(yielded) {
 		s.t.Errorf("%s dropped the virtual IP before it handed over", leader.Hostname())
 	}
 	s.awaitLogged(began, "this server holds the site's address", s.others(leader)...)

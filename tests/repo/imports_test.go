@@ -20,6 +20,7 @@ const (
 // leaves know nothing of Kubernetes sites; anything may use them, and all of internal and manifests.
 var leaves = []string{
 	"pkg/config",
+	"pkg/datastore/ranking",
 	"pkg/failover/fitness", "pkg/failover/fitness/unfit", "pkg/failover/podfreezer",
 	"pkg/host/daemon", "pkg/host/diskqueue",
 	"pkg/images/registries",

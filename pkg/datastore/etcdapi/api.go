@@ -100,8 +100,8 @@ type Deps struct {
 	Hub    *Hub // gets the state's hooks
 	// Leader returns a connection to the leader's peer port, where it serves PeerServices; an error when no leader is known.
 	Leader func(ctx context.Context) (grpc.ClientConnInterface, error)
-	// QuorumRoundTrip measures how long this member needs to reach a majority, for a leader that asks. Nil, or 0: unknown.
-	QuorumRoundTrip func(ctx context.Context) time.Duration
+	// Statement returns what this member tells a peer that calls AskStatement. It must not block. Nil: nothing.
+	Statement func() []byte
 	// TempDir is a folder for snapshots on their way to a client.
 	TempDir string
 

@@ -36,8 +36,26 @@ type peerCluster struct {
 	group Group
 }
 
+// statementKey is the header of a MemberList for peers that has Deps.Statement.
+const statementKey = "atoll-statement-bin"
+
+// AskStatement returns a member's Deps.Statement, or nil if its version has none. The member answers from memory.
+func AskStatement(ctx context.Context, peer grpc.ClientConnInterface) ([]byte, error) {
+	var header metadata.MD
+	err := peer.Invoke(ctx, "/etcdserverpb.Cluster/MemberList", &pb.MemberListRequest{}, new(pb.MemberListResponse), grpc.Header(&header))
+	if values := header.Get(statementKey); len(values) > 0 {
+		return []byte(values[0]), err
+	}
+	return nil, err
+}
+
 // MemberList implements pb.ClusterServer. A member asks it before its first start.
 func (s *peerCluster) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	if s.all.Statement != nil {
+		if err := grpc.SetHeader(ctx, metadata.Pairs(statementKey, string(s.all.Statement()))); err != nil {
+			return nil, err
+		}
+	}
 	if r.Linearizable {
 		if err := s.group.ReadIndex(ctx); err != nil {
 			return nil, toGRPC(err)
@@ -72,30 +90,8 @@ type peerMaintenance struct {
 	all *maintenanceServer
 }
 
-// syncTimeKey is the header of a Status for peers that says how long the member's disk takes to sync the log: the 99th percentile.
-const syncTimeKey = "atoll-sync-time"
-
-// SyncTime asks a member how long its disk takes to sync the log. 0: it does not know yet, or is of a version that does not say so.
-func SyncTime(ctx context.Context, peer grpc.ClientConnInterface) (time.Duration, error) {
-	var header metadata.MD
-	if err := peer.Invoke(ctx, "/etcdserverpb.Maintenance/Status", &pb.StatusRequest{}, new(pb.StatusResponse), grpc.Header(&header)); err != nil {
-		return 0, err
-	}
-	words := header.Get(syncTimeKey)
-	if len(words) == 0 {
-		return 0, nil
-	}
-	return time.ParseDuration(words[0])
-}
-
 // Status implements pb.MaintenanceServer.
 func (s *peerMaintenance) Status(ctx context.Context, r *pb.StatusRequest) (*pb.StatusResponse, error) {
-	if err := grpc.SetHeader(ctx, metadata.Pairs(syncTimeKey, s.all.Group.Status().SyncP99.String())); err != nil {
-		return nil, err
-	}
-	if err := s.reportRoundTrip(ctx); err != nil {
-		return nil, err
-	}
 	return s.all.Status(ctx, r)
 }
 

@@ -84,6 +84,7 @@ type Config struct {
 	Logs           LogStore                                                       // nil: NewWAL of the folder log in Dir
 	VerifySnapshot func(ctx context.Context, path string) (state.Verified, error) // nil: state.Verify
 	Adopt          bool                                                           // the state was installed by the caller: it may be ahead of the log, or there may be no log yet
+	DiskBusy       func() bool                                                    // the disk is busy for a known cause that is being cured; nil: never
 	FailPoint      func(label string)                                             // nil outside tests
 }
 

@@ -55,6 +55,9 @@ type loopState struct {
 	firstTerm   uint64          // in which this member was started
 	formerBelow uint64          // terms before this one are settled
 	handoverAt  uint64          // tick of the last attempt because of a stuck disk
+	order       []uint64        // see Prefer
+	paces       map[uint64]pace // of the followers, on a leader
+	ballot      ballot
 	workCtx     context.Context // ends when the loop does: for what it has others do
 }
 
@@ -139,6 +142,7 @@ func (g *Group) loop(ctx context.Context) {
 	ticker := time.NewTicker(g.cfg.Tick)
 	defer ticker.Stop()
 	g.markedAt, g.firstTerm = time.Now(), g.raw.BasicStatus().GetTerm()
+	g.ballot.term, g.ballot.vote = g.firstTerm, g.raw.BasicStatus().GetVote()
 	if cs := g.sm.ConfState(); len(cs.Voters) == 1 && cs.Voters[0] == g.self && len(cs.VotersOutgoing) == 0 {
 		_ = g.raw.Campaign() // nobody to wait for
 	}
@@ -198,12 +202,15 @@ func (g *Group) turn(b *batch) {
 // tick is the passing of Config.Tick.
 func (g *Group) tick() {
 	g.now++
-	g.raw.Tick()
+	if !g.awaitsVotes() {
+		g.raw.Tick()
+	}
 	g.stand()
 	g.standAtStart()
 	g.pending.expire(time.Now())
 	g.expireHeld()
 	g.repeatRounds()
+	g.timeFollowers()
 	g.watchDisk()
 	g.leaveJoint()
 	g.sayGoodbye()
@@ -230,7 +237,7 @@ func (g *Group) ready(rd raft.Ready) {
 	for i, m := range rd.Messages {
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
-			save = &saveJob{append: m}
+			save, out = &saveJob{append: m}, append(out, g.takePreVotes(m)...)
 		case m.GetTo() == raft.LocalApplyThread:
 			apply = m
 		case m.GetType() == raftpb.MsgSnap:
@@ -271,11 +278,13 @@ func (g *Group) toWriter(job *saveJob) {
 	if len(m.Entries) > 0 {
 		g.saving++
 	}
+	g.ballot.storing(job)
 	g.writes.put(job)
 }
 
 // saved is told by the writer that a job is on the disk.
 func (g *Group) saved(job *saveJob) {
+	g.ballot.stored(job)
 	if len(job.append.Entries) > 0 {
 		g.saving--
 	}
@@ -316,7 +325,12 @@ func (g *Group) appliedTo(m *raftpb.Message) {
 func (g *Group) receive(m *raftpb.Message) {
 	g.heard.note(m.GetFrom(), time.Now())
 	g.heardLeader(m.GetFrom())
+	g.ballot.heard(m)
 	switch m.GetType() {
+	case raftpb.MsgPreVote:
+		if g.ballot.unstored == nil { // or the answer could undo the election that this vote decides
+			_ = g.raw.Step(m)
+		}
 	case raftpb.MsgProp:
 		if slices.ContainsFunc(m.Entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal }) {
 			return // the leader alone decides on a change of members, from what it knows of them; an earlier version may pass one on
@@ -342,7 +356,7 @@ func (g *Group) softState(s raft.SoftState) {
 	if g.role != was && (was == raft.StateLeader || g.role == raft.StateLeader) {
 		g.settled = false
 		g.setLeading(false)
-		g.postponed = nil
+		g.postponed, g.paces = nil, map[uint64]pace{}
 	}
 	g.publish(s)
 	if g.lead != before {
@@ -381,18 +395,6 @@ func (g *Group) election() time.Duration {
 
 // patience is for how many ticks a proposal waits for a leader: an election takes up to twice ElectionTicks to begin.
 func (g *Group) patience() uint64 { return 2*uint64(g.cfg.ElectionTicks) + 2 }
-
-// watchDisk hands leadership over when a write has been stuck for an election: the others could go on without this disk, but a leader that
-// applies nothing refuses new proposals in the end.
-func (g *Group) watchDisk() {
-	if g.role != raft.StateLeader || g.now < g.handoverAt+uint64(g.cfg.ElectionTicks) || g.syncs.stuck() < g.election() {
-		return
-	}
-	g.handoverAt = g.now
-	if g.handOver() {
-		g.log.Warn("datastore log not written for long, leadership is handed over", "stuck", g.syncs.stuck().Round(time.Millisecond))
-	}
-}
 
 // closeLoop answers everything that only the loop knew of.
 func (g *Group) closeLoop(err error) {

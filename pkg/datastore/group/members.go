@@ -443,7 +443,7 @@ func without(ids []uint64, id uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(ids), func(other uint64) bool { return other == id })
 }
 
-// TransferLeader has another voter lead, and returns when it does. to 0: the one with the most of the log. Only the leader does
+// TransferLeader has another voter lead, and returns when it does. to 0: the successor. Only the leader does
 // it (ErrNotLeader elsewhere).
 func (g *Group) TransferLeader(ctx context.Context, to uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*g.election())
@@ -483,28 +483,4 @@ func (g *Group) TransferLeader(ctx context.Context, to uint64) error {
 			return fmt.Errorf("hand over leadership to member %x: %w: %w", to, ErrTimeout, ctx.Err())
 		}
 	}
-}
-
-// handOver begins to hand leadership to the best other voter. It returns false if this member does not lead or there is none.
-func (g *Group) handOver() bool {
-	if g.role != raft.StateLeader {
-		return false
-	}
-	to := g.successor()
-	if to == raft.None {
-		return false
-	}
-	g.raw.TransferLeader(to)
-	return true
-}
-
-// successor is the voter, other than some, that follows and has the most of the log; None if there is none.
-func (g *Group) successor(but ...uint64) uint64 {
-	best, match := raft.None, uint64(0)
-	g.raw.WithProgress(func(id uint64, typ raft.ProgressType, pr tracker.Progress) {
-		if id != g.self && id != g.avoided.Load() && !slices.Contains(but, id) && typ == raft.ProgressTypePeer && g.reachable(id) && pr.State == tracker.StateReplicate && pr.Match >= match {
-			best, match = id, pr.Match
-		}
-	})
-	return best
 }

@@ -65,7 +65,6 @@ type Group struct {
 	written     chan struct{}  // closed when the writer has ended
 	supersede   chan struct{}  // takes one while the writer waits for the applier to install a snapshot
 	removed     atomic.Bool    // this member does not belong to the group any more
-	avoided     atomic.Uint64  // see Avoid
 	receiving   chan struct{}  // holds the place of the one snapshot that is received or installed
 	copying     chan struct{}  // holds the place of the one snapshot that is made
 	maintenance sync.WaitGroup // goroutines that make snapshots and release the log

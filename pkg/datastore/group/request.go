@@ -15,10 +15,6 @@ func (g *Group) RequestLeadership() {
 	})
 }
 
-// Avoid names a member that should not lead, or none with 0. No leader chooses it as its successor, and it is the last
-// to stand for election. It can still be elected, since it may be the only one with the whole log.
-func (g *Group) Avoid(id uint64) { g.avoided.Store(id) }
-
 // grantLeadership hands over only to a voter that follows the log, because writes wait for the length of a handover.
 func (g *Group) grantLeadership(to uint64) {
 	if g.role != raft.StateLeader {
@@ -27,7 +23,7 @@ func (g *Group) grantLeadership(to uint64) {
 	follows := false
 	g.raw.WithProgress(func(id uint64, typ raft.ProgressType, pr tracker.Progress) {
 		if id == to {
-			follows = typ == raft.ProgressTypePeer && pr.State == tracker.StateReplicate && pr.Match >= g.raw.BasicStatus().GetCommit()
+			follows = typ == raft.ProgressTypePeer && pr.State == tracker.StateReplicate && (pr.Match >= g.raw.BasicStatus().GetCommit() || g.keepsUp(id))
 		}
 	})
 	if follows && g.reachable(to) {

@@ -253,7 +253,7 @@ func (g *Group) install(hard *raftpb.HardState, job *saveJob) error {
 	g.cfg.FailPoint("group:install:before-mark")
 	begin := g.syncs.begin()
 	err := g.wal.Mark(*hard, walpb.Snapshot{Index: new(meta.GetIndex()), Term: new(meta.GetTerm()), ConfState: meta.ConfState})
-	g.syncs.end(begin)
+	g.syncs.end(begin, g.diskBusy())
 	if err != nil {
 		return err
 	}

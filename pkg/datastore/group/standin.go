@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -9,7 +10,7 @@ import (
 
 // When a leader falls silent, writes wait for the next one. Raft lets each follower wait for one to two election times, by chance, so that not all
 // stand at once: at worst two seconds, and more when two stand together after all. Here the followers stand one after the other, in the order
-// of their ids: the first as soon as the others may vote for somebody else, which is one election time after they heard the leader last. The
+// of Prefer: the first as soon as the others may vote for somebody else, which is one election time after they heard the leader last. The
 // next ones come a little later each, for a first one that is silent too. Standing early is never wrong: PreVote asks the others first, who refuse
 // as long as they hear the leader, and Raft's own clock goes on beside it.
 const (
@@ -40,11 +41,10 @@ func (g *Group) stand() {
 	if !g.silent(first) {
 		return
 	}
-	rank, votes, avoided := uint64(0), false, g.avoided.Load()
+	rank, votes := uint64(0), false
 	for _, id := range g.sm.ConfState().Voters {
 		votes = votes || id == g.self
-		earlier := g.self == avoided || (id < g.self && id != avoided)
-		if earlier && id != g.self && id != g.lead {
+		if cmp.Or(g.place(id)-g.place(g.self), cmp.Compare(id, g.self)) < 0 && id != g.lead {
 			rank++
 		}
 	}

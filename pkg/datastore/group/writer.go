@@ -94,7 +94,7 @@ func (g *Group) save(hard *raftpb.HardState, run []*saveJob) error {
 		begin := g.syncs.begin()
 		g.cfg.FailPoint("group:log:save:before")
 		err := g.wal.Save(*hard, entryValues(entries))
-		g.syncs.end(begin)
+		g.syncs.end(begin, g.diskBusy())
 		if err != nil {
 			return err
 		}
@@ -155,11 +155,14 @@ func (s *syncTimes) begin() time.Time {
 	return now
 }
 
-func (s *syncTimes) end(begin time.Time) {
+// end leaves out an excused write, which would speak against the disk long after its cause is gone.
+func (s *syncTimes) end(begin time.Time, excused bool) {
 	took := time.Since(begin)
 	s.mu.Lock()
-	s.last[s.count%len(s.last)] = took
-	s.count++
+	if !excused {
+		s.last[s.count%len(s.last)] = took
+		s.count++
+	}
 	s.since = time.Time{}
 	s.mu.Unlock()
 }

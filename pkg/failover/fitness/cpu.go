@@ -13,7 +13,6 @@ const (
 	// computeEvery keeps the check from adding much to the load that it measures.
 	computeEvery = 3 * time.Second
 	// busyAfterStart is how long a server that has started, or has begun to lead, may keep its CPU busy with catching up.
-	// Blaming a new leader for that would pass the lead, and the load, from one server to the next.
 	busyAfterStart = 45 * time.Second
 )
 
@@ -46,7 +45,7 @@ func CPU(compute func(context.Context)) *Check {
 		return Trouble{}
 	}
 	return &Check{Work: work, Within: slowCompute, Late: Trouble{
-		Cause:  "its CPU is starved or throttled",
+		Cause:  starvedCPU,
 		Remedy: "check its load, its fan and its temperature; for a virtual machine, check the host's load and CPU limit",
 	}}
 }
@@ -57,7 +56,7 @@ func (m *Monitor) suspectsCPU() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	if !m.started || now.Sub(m.startedAt) < busyAfterStart || now.Sub(m.ledAt) < busyAfterStart {
+	if !m.started || now.Sub(m.startedAt) < busyAfterStart {
 		return false
 	}
 	for _, p := range m.peers {

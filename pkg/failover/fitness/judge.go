@@ -46,6 +46,8 @@ type Standing struct {
 	Unfit bool
 	// Impaired is Unfit for more than one absence of atoll, which pods outlive.
 	Impaired bool
+	// Overloaded takes the place of both if the load of leading may be the cause.
+	Overloaded bool
 	// Sound means that the server does about as well as its peers at this moment.
 	Sound bool
 	// Troubled means that the server's own checks have failed for a while, whatever its peers' do, or fail in fits, or

@@ -62,13 +62,14 @@ type Monitor struct {
 	quorum            bool
 	peers             map[string]*peer
 	started, stopping bool
-	startedAt, ledAt  time.Time
+	startedAt         time.Time
+	reigns            map[string]reign
 	stopped           string
 }
 
 // NewMonitor returns the component.
 func NewMonitor(cfg Config) *Monitor {
-	m := &Monitor{cfg: cfg, orders: make(chan Order, 1), peers: map[string]*peer{}}
+	m := &Monitor{cfg: cfg, orders: make(chan Order, 1), peers: map[string]*peer{}, reigns: map[string]reign{}}
 	if cfg.Compute != nil {
 		m.hardware = append(m.hardware, m.cpuCheck())
 	}
@@ -143,9 +144,7 @@ func (m *Monitor) refresh() map[*peer]string {
 	defer m.mu.Unlock()
 	now, names, peers := time.Now(), map[*peer]string{}, map[string]*peer{}
 	for _, s := range servers {
-		if s.Name == m.cfg.Self && s.Leads && !m.server(s.Name).Leads {
-			m.ledAt = now
-		}
+		m.noteLead(s, now)
 		if s.Name == m.cfg.Self && quorum {
 			m.accept(s.Order)
 		}

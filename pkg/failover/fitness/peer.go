@@ -205,7 +205,7 @@ func (p *peer) cause(now time.Time, recent Tally) Trouble {
 	case recent.Hindered > troubleFactor*recent.missed(): // an atoll that stutters also reports symptoms
 		return p.trouble
 	case answering && recent.Absent+recent.Excused == 0 && now.Sub(p.downAt) > recentWindow:
-		return symptom("it answers too slowly", "check its CPU load, temperature and memory, and then its link")
+		return symptom(slowAnswers, "check its CPU load, temperature and memory, and then its link")
 	case !p.hungSince.IsZero():
 		return hangs()
 	}

@@ -112,7 +112,7 @@ func (m *Monitor) Standings() map[string]Standing {
 	for _, server := range m.servers {
 		s := Standing{Exempt: true}
 		if !exempt {
-			s = v.judge(server.Name, m.servers)
+			s = m.reigns[server.Name].allowFor(v.judge(server.Name, m.servers), now)
 		}
 		if !exempt && !s.Unfit && server.Name == loser {
 			s.Unfit, s.Impaired, s.Sound, s.Trouble = true, true, false, cut

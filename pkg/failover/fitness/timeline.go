@@ -51,6 +51,14 @@ func (t *timeline) set(at time.Time, to condition) {
 	}
 }
 
+// before returns the changes before a time, in the same memory.
+func (t timeline) before(at time.Time) timeline {
+	for len(t) > 0 && !t[len(t)-1].at.Before(at) {
+		t = t[:len(t)-1]
+	}
+	return t
+}
+
 // forgive keeps the past from counting against a server. It still excuses the others, which may have suffered with it.
 func (t timeline) forgive() {
 	for i, c := range t {

@@ -144,7 +144,6 @@ func (f *Fitness) Run(ctx context.Context, ready func()) error {
 	defer f.cfg.Peers.CloseIdleConnections()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { f.moveLead(ctx) })
 	wg.Go(func() { f.logDoubts(ctx) })
 	wg.Go(func() { f.address.run(ctx, f.cfg.Address) })
 	return f.Monitor.Run(ctx, ready)

@@ -2,65 +2,88 @@ package liveness
 
 import (
 	"context"
-	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/atollhq/atoll/internal/loop"
+	"github.com/atollhq/atoll/pkg/datastore/ranking"
 	"github.com/atollhq/atoll/pkg/failover/fitness/unfit"
 )
 
-// candidate is a server that might lead.
-type candidate struct {
-	name                string
-	unfit, sound, spare bool
+// LeadConfig is what a Lead needs besides the Fitness.
+type LeadConfig struct {
+	Routes   func() bool                 // this server can route the LAN's requests to pods
+	CheckAPI func(context.Context) error // of this server
+	Lacks    func(*corev1.Node) int      // for ranking.Server.Lacks
+	// NoPods names the servers whose pod network counts as failing while the given one leads.
+	NoPods func(ctx context.Context, leader string) []string
 }
 
-// successor returns the server that should take the lead from an unfit leader, or "". All followers choose the same one,
-// because a second request would cancel the first handover.
-func successor(leader string, servers []candidate) string {
-	if !slices.ContainsFunc(servers, func(c candidate) bool { return c.name == leader && c.unfit }) {
-		return ""
-	}
-	chosen := candidate{}
-	for _, c := range servers {
-		if c.sound && !c.unfit && (chosen.name == "" || (chosen.spare && !c.spare)) {
-			chosen = c
+// Lead tells the datastore's ranking what the site knows of its servers. This server takes the lead only while the
+// component runs, so that it does not undo a handover before a stop.
+type Lead struct {
+	cfg     LeadConfig
+	fitness *Fitness
+
+	running, stalled atomic.Bool
+	noPods           atomic.Pointer[[]string]
+}
+
+// NewLead returns the component.
+func NewLead(f *Fitness, cfg LeadConfig) *Lead {
+	l := &Lead{cfg: cfg, fitness: f}
+	f.cfg.Store.RankWith(l.describe)
+	return l
+}
+
+// Name implements run.Component.
+func (*Lead) Name() string { return "lead" }
+
+// Run implements run.Component. It makes the checks for which the ranking must not wait.
+func (l *Lead) Run(ctx context.Context, ready func()) error {
+	ready()
+	l.running.Store(true)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer l.running.Store(false)
+	store := l.fitness.cfg.Store
+	wg.Go(func() {
+		for range loop.Every(ctx, time.Second) {
+			l.stalled.Store(store.Contends() && l.cfg.CheckAPI(ctx) != nil)
 		}
-	}
-	return chosen.name
-}
-
-// moveLead asks for the lead, and with it the virtual IP, while this server is the successor. The follower asks, since
-// the leader may be too sick to notice. A request can be lost, so it is repeated.
-func (f *Fitness) moveLead(ctx context.Context) {
-	asking := false
+	})
 	for range loop.Every(ctx, time.Second) {
-		members, standings, leaderID := *f.members.Load(), f.Standings(), f.cfg.Store.LeaderID()
-		leader := ""
-		var servers []candidate
-		var avoided uint64
-		for _, name := range slices.Sorted(maps.Keys(members)) {
-			if members[name].id == leaderID {
-				leader = name
-			}
-			if f.aside(name) {
-				avoided = members[name].id
-			}
-			node, err := f.cfg.Nodes.Get(name)
-			if err == nil {
-				s := standings[name]
-				servers = append(servers, candidate{name, s.Unfit || unfit.Aside(node), s.Sound, unfit.Spare(node)})
+		var failing []string
+		for name, m := range *l.fitness.members.Load() {
+			if m.id == store.LeaderID() {
+				failing = l.cfg.NoPods(ctx, name)
 			}
 		}
-		f.cfg.Store.AvoidLeader(avoided)
-		was := asking
-		asking = successor(leader, servers) == f.cfg.Node
-		if asking {
-			f.cfg.Store.RequestLeadership()
+		l.noPods.Store(&failing)
+	}
+	return nil
+}
+
+// describe implements datastore.Describer.
+func (l *Lead) describe(servers []ranking.Server) {
+	cfg, standings, noPods := l.fitness.cfg, l.fitness.Standings(), l.noPods.Load()
+	for i := range servers {
+		s := &servers[i]
+		if s.Name == cfg.Node {
+			s.Away, s.Stalled = !l.running.Load() || !l.cfg.Routes(), l.stalled.Load()
 		}
-		if asking && !was {
-			f.cfg.Log.Warn("asking for the leadership", "reason", "the leader is unfit", "leader", leader)
+		standing := standings[s.Name]
+		s.Sick, s.Overloaded = standing.Unfit, standing.Overloaded
+		s.NoPods = noPods != nil && slices.Contains(*noPods, s.Name)
+		node, err := cfg.Nodes.Get(s.Name)
+		s.Doubtful = s.Doubtful || err != nil || (!standing.Sound && !standing.Exempt)
+		if err == nil {
+			s.Sick = s.Sick || unfit.Aside(node)
+			s.Lacks, s.Tainted, s.Cordoned = l.cfg.Lacks(node), unfit.Spare(node), node.Spec.Unschedulable
 		}
 	}
 }

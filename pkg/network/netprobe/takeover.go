@@ -15,26 +15,29 @@ import (
 	"github.com/atollhq/atoll/pkg/network/podprobe"
 )
 
-// OutdoesLeader reports whether this server passes while the leader fails, so that the virtual IP should move here. A
-// failing leader never drops the address itself, so the address has a holder when no server passes. client lists
-// Ingresses.
-func (p *Probe) OutdoesLeader(ctx context.Context, leaderName func(context.Context) string, client kubernetes.Interface) bool {
-	nodes := p.cfg.Core.Nodes().Lister()
-	all, _ := nodes.List(labels.Everything()) // listers do not fail
-	if !p.current().passing() || !slices.ContainsFunc(all, func(n *corev1.Node) bool { return podprobe.Of(n).Failing() }) {
-		return false
+// Failing names the nodes that should not hold the virtual IP while the given server leads. A failing leader never drops
+// the address itself, so the address has a holder when no server passes. client lists Ingresses.
+func (p *Probe) Failing(ctx context.Context, leader string, client kubernetes.Interface) (names []string) {
+	all, _ := p.cfg.Core.Nodes().Lister().List(labels.Everything()) // listers do not fail
+	for _, node := range all {
+		if fault := podprobe.Of(node); fault.Failing() && (node.Name != leader || p.worthLeaving(ctx, leader, fault, client)) {
+			names = append(names, node.Name)
+		}
+	}
+	// Only a server that is known to pass takes over from one that fails.
+	own := p.current()
+	if leader != p.cfg.NodeName && (own.fault.Failing() || (slices.Contains(names, leader) && !own.passing())) {
+		names = append(names, p.cfg.NodeName)
+	}
+	return names
+}
+
+func (p *Probe) worthLeaving(ctx context.Context, leader string, fault podprobe.Fault, client kubernetes.Interface) bool {
+	if !fault.Services && !fault.Firewall {
+		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	self, selfErr := nodes.Get(p.cfg.NodeName)
-	leader, err := nodes.Get(leaderName(ctx))
-	// A cordoned server is about to reboot or retire.
-	if selfErr != nil || err != nil || self.Spec.Unschedulable || leader.Name == self.Name {
-		return false
-	}
-	if fault := podprobe.Of(leader); !fault.Services && !fault.Firewall {
-		return fault.DNS
-	}
 	ingresses, err := client.NetworkingV1().Ingresses("").List(ctx, metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil {
 		p.cfg.Log.Debug("cannot tell what a move of the virtual IP would cost", "err", err)
@@ -42,7 +45,7 @@ func (p *Probe) OutdoesLeader(ctx context.Context, leaderName func(context.Conte
 	}
 	services, _ := p.cfg.Core.Services().Lister().List(labels.Everything())
 	endpoints, _ := p.cfg.Slices.List(labels.Everything())
-	return !onlyLoses(leader.Name, ingresses.Items, services, endpoints)
+	return !onlyLoses(leader, ingresses.Items, services, endpoints)
 }
 
 // onlyLoses reports whether a move away from a holder that does not forward would cut off an Ingress and bring back

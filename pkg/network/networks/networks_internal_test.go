@@ -1,7 +1,6 @@
 package networks
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -239,33 +238,18 @@ func TestAttach(t *testing.T) {
 	}
 }
 
-func TestOnlyABetterServerAsksForTheLeadership(t *testing.T) {
-	other := settings.Network{Name: "other", VirtualIPs: []string{"10.30.0.9"}}
-	for _, row := range []struct {
-		own, leaders   string
-		cordoned, want bool
-	}{
-		{own: "payment", want: true},
-		{own: "payment other", leaders: "other", want: true},
-		{own: "payment", leaders: "other"},
-		{own: "outbound"},
-		{own: "payment", cordoned: true},
-	} {
-		core := informers.NewSharedInformerFactory(fake.NewClientset(), 0).Core().V1()
-		for name, networks := range map[string]string{"self": row.own, "leader": row.leaders} {
-			node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{}}}
-			node.Spec.Unschedulable = row.cordoned
-			for _, network := range strings.Fields(networks) {
-				node.Labels[settings.NetworkLabelPrefix+network] = "true"
-			}
-			checktest.NoError(t, core.Nodes().Informer().GetStore().Add(node))
+func TestAServerLacksOnlyNetworksWithVirtualIPs(t *testing.T) {
+	f := &Filter{cfg: Config{Settings: func() (d settings.Document) {
+		d.Accepted.Spec.Networks = settings.Networks{payment(), {Name: "other", VirtualIPs: []string{"10.30.0.9"}}, {Name: "outbound"}}
+		return d
+	}}}
+	for networks, want := range map[string]int{"payment other": 0, "payment": 1, "outbound": 2} {
+		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{}}}
+		for _, network := range strings.Fields(networks) {
+			node.Labels[settings.NetworkLabelPrefix+network] = "true"
 		}
-		f := &Filter{cfg: Config{NodeName: "self", Core: core, Settings: func() (d settings.Document) {
-			d.Accepted.Spec.Networks = settings.Networks{payment(), other, {Name: "outbound"}}
-			return d
-		}}}
-		if got := f.outdoesLeader(t.Context(), func(context.Context) string { return "leader" }); got != row.want {
-			t.Errorf("%+v: %v", row, got)
+		if got := f.Lacks(node); got != want {
+			t.Errorf("a server in %s lacks %d networks, want %d", networks, got, want)
 		}
 	}
 }

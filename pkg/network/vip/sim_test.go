@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -372,51 +371,24 @@ func TestWhatDoesNotWorkIsNotFronted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lan := &air{t: t, until: map[int]time.Time{}}
 		var mu sync.Mutex
-		well, yields := true, 0
+		well := true
 		set := func(v bool) { mu.Lock(); defer mu.Unlock(); well = v }
 		h := run(t, vip.Config{
 			Address: address, Leadership: lone{}, LAN: card{lan, 0},
 			Healthy: func() bool { mu.Lock(); defer mu.Unlock(); return well },
-			Yield:   func(context.Context) { mu.Lock(); defer mu.Unlock(); yields++ },
 		})
 		time.Sleep(5 * time.Second)
 		set(false)
 		time.Sleep(time.Second)
 		set(true)
 		time.Sleep(time.Second)
-		if s := h.Status(); !s.Holding || s.Takes != 1 || yields != 0 {
-			t.Fatalf("a hiccup: %+v, yielded %d times", s, yields)
+		if s := h.Status(); !s.Holding || s.Takes != 1 {
+			t.Fatalf("a hiccup: %+v", s)
 		}
 		set(false)
 		time.Sleep(10 * time.Second)
-		if s := h.Status(); s.Holding || yields != 1 {
-			t.Fatalf("sick: %+v, yielded %d times", s, yields)
-		}
-	})
-}
-
-// elected leads from an instant on.
-type elected struct {
-	lone
-	from time.Time
-}
-
-func (e elected) Term() (uint64, bool) { return 2, !time.Now().Before(e.from) }
-
-// Who begins to lead is asked how it is only then. What was not known of it before is no reason to give leadership away at once.
-func TestANewLeaderMayProveItself(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		lan := &air{t: t, until: map[int]time.Time{}}
-		from := time.Now().Add(time.Minute)
-		var yields atomic.Int32
-		h := run(t, vip.Config{
-			Address: address, Leadership: elected{from: from}, LAN: card{lan, 0},
-			Healthy: func() bool { return time.Since(from) > 500*time.Millisecond },
-			Yield:   func(context.Context) { yields.Add(1) },
-		})
-		time.Sleep(time.Minute + 10*time.Second)
-		if s := h.Status(); !s.Holding || yields.Load() != 0 {
-			t.Fatalf("%+v, yielded %d times", s, yields.Load())
+		if s := h.Status(); s.Holding {
+			t.Fatalf("sick: %+v", s)
 		}
 	})
 }

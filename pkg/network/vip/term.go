@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -24,9 +23,7 @@ type term struct {
 	notBefore time.Duration
 	announce  []time.Duration // when to announce; the last is repeated
 	sick      time.Duration   // since when what the address fronts does not work; zero: it does
-	yieldedAt time.Duration
 	defended  time.Duration
-	seeking   atomic.Bool // seekSuccessor's goroutine runs
 
 	answers   chan answer
 	strangers chan net.HardwareAddr
@@ -62,7 +59,7 @@ func (t *term) round(ctx context.Context) {
 		}
 	}
 	t.ask(ctx, now)
-	v := view{now: now, leading: t.leading, since: t.since, confirmed: t.confirmAt, healthy: t.health(ctx, now), holding: t.holding, renewed: t.renewed, notBefore: t.notBefore}
+	v := view{now: now, leading: t.leading, since: t.since, confirmed: t.confirmAt, healthy: t.health(now), holding: t.holding, renewed: t.renewed, notBefore: t.notBefore}
 	switch t.cfg.Timing.decide(v) {
 	case drop:
 		t.drop()
@@ -105,27 +102,14 @@ func (t *term) confirmed(a answer) {
 	}
 }
 
-// health asks whether the address would lead to something that works, and hands leadership over when it would not.
-func (t *term) health(ctx context.Context, now time.Duration) bool {
+// health asks whether the address would lead to something that works.
+func (t *term) health(now time.Duration) bool {
 	if t.cfg.Healthy == nil || t.cfg.Healthy() {
 		t.sick = 0
 		return true
 	}
 	if t.sick == 0 {
 		t.sick = now
-	}
-	if d := t.cfg.Degraded; d != nil {
-		t.seekSuccessor(ctx)
-		if d.Routes() {
-			return true
-		}
-	} else if t.leading && t.cfg.Yield != nil && now >= t.sick+unhealthyFor && (t.yieldedAt == 0 || now >= t.yieldedAt+yieldPause) {
-		t.yieldedAt = now
-		t.wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, yieldPause)
-			defer cancel()
-			t.cfg.Yield(ctx)
-		})
 	}
 	return now < t.sick+unhealthyFor && t.holding // a hiccup does not move the address, but nobody takes it while sick
 }

@@ -62,12 +62,10 @@ type Config struct {
 	Memory     Memory    // for auto
 	Survivor   *Survivor // nil: without a majority nobody holds the address
 	Restart    *Restart  // nil: a server that stops gives the address up at once
-	Degraded   *Degraded // nil: a server that is not Healthy gives the address up
 	Handover   *Handover // nil: a server that no longer leads gives the address up at once
 
-	Healthy func() bool               // whether what the address fronts works on this server; nil: always
-	Yield   func(ctx context.Context) // hands leadership to another server when Healthy has said no for a while; may be nil
-	Changed func(addr netip.Addr)     // called when the address becomes known or changes, on every server; may be nil
+	Healthy func() bool           // whether what the address fronts works on this server; nil: always
+	Changed func(addr netip.Addr) // called when the address becomes known or changes, on every server; may be nil
 
 	Timing Timing               // zero: DefaultTiming
 	Clock  func() time.Duration // nil: CLOCK_BOOTTIME
@@ -79,8 +77,7 @@ const (
 	strangerWait = 5 * time.Second
 	strangerGone = time.Minute // after it was heard last
 	failureWait  = time.Second
-	unhealthyFor = 3 * time.Second  // before leadership is handed over
-	yieldPause   = 30 * time.Second // between attempts to do so
+	unhealthyFor = 3 * time.Second // before the address is given up
 	memoryPause  = 3 * time.Second
 )
 

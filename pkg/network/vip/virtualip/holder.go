@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -60,7 +59,6 @@ func (a *Address) hold(ctx context.Context, s Server, choice string, log *slog.L
 		delete(a.faults, choice)
 	}()
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return s.API.Run(ctx, func() {}) })
 	g.Go(func() error { return holder.Run(ctx, func() {}) })
 	address := func() netip.Addr { return holder.Status().Address }
 	a.Inspector(s.NodeIP, s.API.Servers).watch(ctx, address, log, func(fault trade.AddressFault) {
@@ -75,19 +73,7 @@ func (a *Address) hold(ctx context.Context, s Server, choice string, log *slog.L
 // newHolder returns what holds the address while the server leads and can serve traffic.
 func (a *Address) newHolder(s Server, choice string, log *slog.Logger) (*vip.Holder, error) {
 	cfg := s.holderConfig(func() netip.Addr { return s.NodeIP })
-	serves := cfg.Healthy
-	cfg.Healthy = func() bool { return s.API.Healthy() && serves() }
-	cfg.Degraded = &vip.Degraded{Routes: serves, Successor: s.API.AnyReady}
 	cfg.Handover.Begin = s.ShedConnections
-	cfg.Yield = func(ctx context.Context) {
-		if slices.Index(a.choices(), choice) != 0 {
-			return // one handover moves all addresses
-		}
-		log.Warn("this server cannot serve the virtual IP; handing over the leadership")
-		if err := s.Datastore.TransferLeader(ctx); err != nil {
-			log.Warn("no other server leads", "err", err)
-		}
-	}
 	if choice == config.AutoVIP {
 		cfg.Memory, cfg.Changed = s.Memory, func(addr netip.Addr) { a.remember(addr, log) }
 	} else if err := cfg.Address.UnmarshalText([]byte(choice)); err != nil {

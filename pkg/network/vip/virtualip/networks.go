@@ -57,7 +57,6 @@ func (a *Address) NetworksComponent(s Server, own func(network string) netip.Add
 	})
 }
 
-// holdOnNetwork never yields the leadership, because only a follower knows whether it would do better.
 func (a *Address) holdOnNetwork(ctx context.Context, s Server, at networkAddress, own func() netip.Addr, log *slog.Logger) error {
 	cfg := s.holderConfig(own)
 	cfg.Address = at.addr
