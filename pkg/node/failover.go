@@ -35,10 +35,9 @@ func (n *Node) addFailover(g *run.Group, site *siteServer, api *run.Handle) {
 	beats := liveness.NewHeartbeat(site.box, site.store, fence)
 	beating := g.Add(beats, run.Restartable())
 	site.fitness = liveness.NewFitness(liveness.FitnessConfig{
-		Relieving: func() bool { return n.podGuard.Relieving() }, // the guard is made later
-		Node:      n.cfg.NodeName, Address: n.addr, Store: site.store, Nodes: w.Nodes, Peers: site.box.Transfers(), Log: n.log,
+		Node: n.cfg.NodeName, Address: n.addr, Store: site.store, Nodes: w.Nodes, Peers: site.box.Transfers(), Log: n.log,
 		DataDir: n.cfg.DataDir, VolumeDir: n.paths.Volumes, RuntimeSocket: ContainerdSocket, Fence: fence, Volumes: n.volumes,
-		Movable: movable, Heartbeat: beats,
+		Movable: movable, Heartbeat: beats, Relieving: n.diskLoad.relieving,
 	})
 	n.fitness.Store(site.fitness)
 	n.trouble(site.fitness.Problems)

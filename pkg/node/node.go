@@ -32,7 +32,6 @@ import (
 	"github.com/atollhq/atoll/pkg/devices/twins"
 	"github.com/atollhq/atoll/pkg/devices/ups"
 	"github.com/atollhq/atoll/pkg/failover/liveness"
-	"github.com/atollhq/atoll/pkg/host/diskqueue"
 	"github.com/atollhq/atoll/pkg/host/machine"
 	"github.com/atollhq/atoll/pkg/host/timesync"
 	"github.com/atollhq/atoll/pkg/host/timesync/clocksync"
@@ -63,7 +62,6 @@ import (
 	"github.com/atollhq/atoll/pkg/telemetry/nodetelemetry"
 	"github.com/atollhq/atoll/pkg/telemetry/ship"
 	"github.com/atollhq/atoll/pkg/trade/needed"
-	"github.com/atollhq/atoll/pkg/trade/podguard"
 	"github.com/atollhq/atoll/pkg/trade/verdict"
 	"github.com/atollhq/atoll/pkg/upgrade/kubeminor"
 	"github.com/atollhq/atoll/pkg/upgrade/rolling"
@@ -120,9 +118,6 @@ type Node struct {
 	hostnet   hostnet.Config
 	repairs   *hostnet.Keeper // set by addWorkload
 
-	diskQueues *diskqueue.Keeper // set by addWorkload
-	podGuard   *podguard.Guard   // set by addWorkload
-
 	kubeLog  process.Logging
 	health   health.Registry
 	peers    *peers.Network
@@ -131,6 +126,7 @@ type Node struct {
 	verdict  verdict.Service
 	fitness  atomic.Pointer[liveness.Fitness] // of a server, once it belongs to a site
 	ups      ups.Monitor
+	diskLoad diskLoad
 	devices  twins.Service
 	rekey    rekeying.Service
 

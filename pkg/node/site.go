@@ -157,7 +157,7 @@ func (n *Node) datastorePart(s *siteServer, m formation.Membership) run.Componen
 	cfg := datastore.Config{
 		Name: n.cfg.NodeName, Dir: n.paths.Datastore, Socket: n.paths.DatastoreSocket, ProgressEvery: 30 * time.Second, LearnersServe: true,
 		Endpoint: n.cfg.DatastoreEndpoint.Reveal(), CAFile: n.cfg.DatastoreCAFile, CertFile: n.cfg.DatastoreCertFile, KeyFile: n.cfg.DatastoreKeyFile,
-		PeerURL: formation.PeerURL(m.Self.Box), Bootstrap: membership.Bootstrap(m, s.box.Boxes()),
+		PeerURL: formation.PeerURL(m.Self.Box), Bootstrap: membership.Bootstrap(m, s.box.Boxes()), DiskBusy: n.diskLoad.busy,
 		Peers: &datastore.Peers{Listener: s.peers, Verify: s.peers.Verify, Dial: func(ctx context.Context, to *etcdserverpb.Member) (net.Conn, error) {
 			return s.peers.Dial(ctx, formation.BoxOf(to.PeerURLs))
 		}},

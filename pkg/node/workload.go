@@ -29,13 +29,15 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	n.needed = needed.New(n.asAgent, n.informers.Core().V1())
 	evictions := &kubelet.Evictions{Spared: n.needed.Spared}
 	disks := diskqueue.Find(n.cfg.DataDir, n.paths.Volumes, n.cfg.StoragePath())
-	n.diskQueues = diskqueue.New(disks, n.log)
-	g.Add(n.diskQueues)
+	queues := diskqueue.New(disks, n.log)
+	g.Add(queues)
 	guard := podguard.New(podguard.Config{
 		Node: n.cfg.NodeName, Server: n.cfg.Role == config.Server, Disks: disks, Core: n.informers.Core().V1(),
 		Needed: n.needed, Kubelet: evictions, Client: n.asKubelet, Log: n.log,
 	})
-	evictions.Leaked, n.podGuard = guard.Leaked, guard
+	evictions.Leaked = guard.Leaked
+	n.diskLoad.queues.Store(queues)
+	n.diskLoad.guard.Store(guard)
 	n.advise(guard.Problems)
 	g.Add(guard, run.Needs(site))
 	kills := &health.MemoryKills{
