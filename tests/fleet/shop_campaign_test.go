@@ -115,8 +115,8 @@ type campaign struct {
 	falseNos []string
 }
 
-// Random power cuts, replacements, cuts, restarts, sicknesses, dumps, good, bad and overlapping releases of three owners,
-// outages of the payment provider, maintenance, recoveries and restores.
+// Random power cuts, replacements, cuts, restarts, sicknesses, dumps, wrong clocks, damaged files, good, bad and
+// overlapping releases of three owners, outages of the payment provider, maintenance, recoveries and restores.
 // ATOLL_STEPS is their number and ATOLL_SEED selects them. ATOLL_CAMPAIGN_FOR ends the campaign early, after a duration.
 // ATOLL_CAMPAIGN_WITHOUT lists kinds of step to leave out, such as the long "maintenance,restore".
 func TestShopCampaign(t *testing.T) {
@@ -314,6 +314,8 @@ func (c *campaign) steps() []step {
 		{"sicken", 8, always(whole), c.sicken},
 		{"cure", 12, has(sick), func(*lab.Node) { c.cure() }},
 		{"dump", 2, always(whole), func(*lab.Node) { c.nightlyDump() }},
+		{"wrong clock", 2, always(whole), c.bootWithWrongClock},
+		{"damaged files", 2, always(whole), c.bootWithDamagedFiles},
 		{"cut the uplink", 2, always(!c.uplinkCut), func(*lab.Node) { c.uplinkCut = true; noError(c.t, c.site.CutWAN()) }},
 		{"heal the uplink", 6, always(c.uplinkCut), func(*lab.Node) { c.healUplink() }},
 		{"restart", 4, has(""), c.restart},
