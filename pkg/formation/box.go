@@ -178,7 +178,7 @@ func OpenBox(c BoxConfig, log *slog.Logger) (*Box, error) {
 	case err != nil:
 		return nil, err
 	case b.record.Box != b.id.Fingerprint():
-		return nil, remedy.Wrap(errors.New("the key of this node is not the one in its record"), "put back the directory %s whole, or remove the data directory to join as a new node", boxDir(c.DataDir))
+		return nil, remedy.Wrap(errors.New("the key of this node is not the one in its record"), "put back the directory %s whole, or rename the data directory to join as a new node; its local volumes stay in it", boxDir(c.DataDir))
 	}
 	if _, err := os.Stat(fencedFile(c.DataDir)); err == nil {
 		if c.Wipe == nil {
@@ -223,7 +223,7 @@ func readRecord(file string) (forming.Record, error) {
 	}
 	if err != nil {
 		return r, remedy.Wrap(fmt.Errorf("read this node's formation record in %s: %w", file, err),
-			"if other servers of the site are healthy, remove the data directory of this node and start it again: it joins as a new node")
+			"if other servers of the site are healthy, rename the data directory of this node and start it again: it joins as a new node, and its local volumes stay in the old directory")
 	}
 	return r, nil
 }

@@ -185,7 +185,7 @@ func of(pair tls.Certificate) (Identity, error) {
 
 func damaged(file string, err error) error {
 	return remedy.Wrap(fmt.Errorf("the key of this node in %s is damaged: %w", file, err),
-		"if other nodes of the site are healthy, remove the whole data directory of this node and start it again: it joins as a new node")
+		"if other nodes of the site are healthy, rename the data directory of this node and start it again: it joins as a new node, and its local volumes stay in the old directory")
 }
 
 // ClientTLS is for connections to a box. fingerprint may be empty for whoever answers: then the caller must ask for another proof.
