@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // A vote counts only once it is on the voter's disk. Raft gives an election up after one to two election times, so a
@@ -52,7 +53,8 @@ func (g *Group) takePreVotes(m *raftpb.Message) (answers []raftpb.Message) {
 	m.Responses = slices.DeleteFunc(m.Responses, func(r *raftpb.Message) bool {
 		early := r.GetType() == raftpb.MsgPreVoteResp && r.GetTo() != g.self
 		if early {
-			answers = append(answers, *r)
+			answers = append(answers, raftpb.Message{})
+			proto.Merge(&answers[len(answers)-1], r)
 		}
 		return early
 	})

@@ -10,14 +10,13 @@ import (
 	"slices"
 
 	"github.com/prometheus/procfs"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/atollhq/atoll/pkg/network/ports"
 )
 
-const (
-	dnsPort, sshPort = 53, 22
-	tcpListen        = 10 // the kernel's TCP_LISTEN
-)
+const dnsPort, sshPort = 53, 22
 
 // containerID is how containerd names a container's control group.
 var containerID = regexp.MustCompile(`[0-9a-f]{64}`)
@@ -50,7 +49,7 @@ func (s *scanner) scan(reserved []ports.Reservation) (all []socket, err error) {
 	if err != nil {
 		return nil, err
 	}
-	tcp, err := proc.NetTCP()
+	tcp, err := netlink.SocketDiagTCP(unix.AF_INET)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +57,7 @@ func (s *scanner) scan(reserved []ports.Reservation) (all []socket, err error) {
 	if err != nil {
 		return nil, err
 	}
-	tcp6, _ := proc.NetTCP6() // the kernel may lack IPv6
+	tcp6, _ := netlink.SocketDiagTCP(unix.AF_INET6) // the kernel may lack IPv6
 	udp6, _ := proc.NetUDP6()
 	add := func(protocol string, ip []byte, port, inode uint64) {
 		addr, _ := netip.AddrFromSlice(ip)
@@ -67,8 +66,8 @@ func (s *scanner) scan(reserved []ports.Reservation) (all []socket, err error) {
 		}
 	}
 	for _, l := range slices.Concat(tcp, tcp6) {
-		if l.St == tcpListen {
-			add("tcp", l.LocalAddr, l.LocalPort, l.Inode)
+		if l.State == netlink.TCP_LISTEN {
+			add("tcp", l.ID.Source, uint64(l.ID.SourcePort), uint64(l.INode))
 		}
 	}
 	for _, l := range slices.Concat(udp, udp6) {
