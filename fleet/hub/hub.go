@@ -278,7 +278,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 		}
 	}, clock, h.log), run.Restartable())
 	store := datastore.New(datastore.Config{
-		Name: "hub", Dir: h.paths.datastore, Socket: h.paths.socket, Endpoint: h.db.url,
+		Name: "hub", Dir: h.paths.datastore, Socket: h.paths.socket, Endpoint: h.db.url, RestoreCommand: "atoll hub restore",
 	}, h.log.With("component", "datastore"))
 	data := h.group.Add(store)
 	scheme, info, err := siteapi.CheckedGroup(h.sites, h.parts.gate.Rules(), h.parts.admission.CheckSite)

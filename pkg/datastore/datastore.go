@@ -65,6 +65,8 @@ type Config struct {
 	// LearnersServe lets a member without a vote answer its clients as one with a vote does: the leader tells it how far to read. Its clients are
 	// served from the beginning, also while it is blank.
 	LearnersServe bool
+	// RestoreCommand is what remedies tell an operator to run. Each program has its own kind of snapshot.
+	RestoreCommand string
 	// DiskBusy reports whether the disk is busy for a known cause that is being cured. Its flushes then move no lead, and
 	// count in no percentile. It must not block. Nil: never.
 	DiskBusy  func() bool
@@ -82,6 +84,7 @@ func New(cfg Config, log *slog.Logger) *Store {
 	setDefault(&cfg.Heartbeat, 100*time.Millisecond)
 	setDefault(&cfg.Election, time.Second)
 	setDefault(&cfg.CompareEvery, 10*time.Minute)
+	setDefault(&cfg.RestoreCommand, "atoll datastore snapshot restore")
 	setDefault(&cfg.MendWithin, time.Minute)
 	setDefault(&cfg.QuotaBytes, DefaultQuota)
 	return &Store{cfg: cfg, log: log}

@@ -74,7 +74,7 @@ func (s *Store) salvage(ctx context.Context, damage error) (*member, error) {
 // distrust has the next start of a member in whose file something was found damaged fetch its data anew. It returns the damage with what a person can do.
 func (s *Store) distrust(damage error) error {
 	if c, err := readCard(s.cfg.Dir); err != nil || len(c.others()) == 0 {
-		return remedy.Instead(damage, "restore a snapshot (atoll datastore snapshot restore); a failing disk is the usual cause")
+		return remedy.Instead(damage, "restore a snapshot (%s); a failing disk is the usual cause", s.cfg.RestoreCommand)
 	}
 	rotten, now := rottenFile(s.cfg.Dir), time.Now()
 	if err := atomicfile.Write(rotten, []byte(damage.Error()), 0o600); err != nil && os.Chtimes(rotten, now, now) != nil { // the latter needs no room
@@ -89,7 +89,7 @@ func (s *Store) distrust(damage error) error {
 func (s *Store) repair(ctx context.Context, cause error, within time.Duration) error {
 	c, err := readCard(s.cfg.Dir)
 	if err != nil || len(c.others()) == 0 || s.cfg.Peers == nil {
-		return remedy.Instead(cause, "restore a snapshot (atoll datastore snapshot restore), or move %s away to begin with nothing", s.cfg.Dir)
+		return remedy.Instead(cause, "restore a snapshot (%s), or move %s away to begin with nothing", s.cfg.RestoreCommand, s.cfg.Dir)
 	}
 	oldest, err := group.Oldest(s.cfg.Dir, s.log)
 	if err != nil {

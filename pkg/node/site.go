@@ -164,6 +164,7 @@ func (n *Node) datastorePart(s *siteServer, m formation.Membership) run.Componen
 	}
 	// A server that is alone must start its pods, from what it knows. Its status says that this may be old.
 	cfg.DegradedAfter, cfg.Fresh = 10*time.Second, !m.Lived
+	cfg.RestoreCommand = "atoll snapshot restore --replace FILE"
 	s.store = datastore.New(cfg, n.log)
 	n.sessions.store.Store(s.store)
 	s.leads = membership.NewLeadership(s.store)

@@ -71,6 +71,9 @@ func (f Facts) appRemedy(a App) string {
 	case Unready:
 		remedy = "its containers run, but are not ready: read " + kubectl("logs")
 	default:
+		if a.Pod != "" { // whose events name a volume that cannot be mounted, for example
+			a.Object = "pod/" + a.Pod
+		}
 		remedy = "see " + kubectl("describe")
 	}
 	return remedy + f.undo(a.FleetApp)

@@ -49,6 +49,7 @@ func TestARemedyFitsItsCause(t *testing.T) {
 		{name: "a missing Secret", changes: []change{till("CreateContainerConfigError", 0)}, says: "create the object"},
 		{name: "never created", changes: []change{till("CreateContainerError", 0), released("pos")}, says: "describe", undo: true},
 		{name: "not created again after a boot", changes: []change{till("CreateContainerError", 1), released("pos")}, says: "delete its pod till-0"},
+		{name: "a volume is not mounted", changes: []change{till("ContainerCreating", 0)}, says: "describe pod/till-0"},
 		{name: "not ready", changes: []change{till("", 0)}, says: "are not ready"},
 		{name: "on a dead node", changes: []change{till("", 0), down("n2"), released("pos")}, says: "n2, which is down"},
 		{name: "beside a dead node", changes: []change{till("", 0), down("n3")}, says: "are not ready"},

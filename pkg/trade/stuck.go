@@ -31,7 +31,8 @@ func stuckAt(pod *corev1.Pod) Stuck {
 			return Exits
 		}
 	}
-	if startedInVain(pod) {
+	ended := func(c corev1.ContainerStatus) bool { return c.State.Terminated != nil }
+	if startedInVain(pod) && !slices.ContainsFunc(pod.Status.ContainerStatuses, ended) {
 		return Unready
 	}
 	return 0

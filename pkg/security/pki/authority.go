@@ -103,7 +103,7 @@ func loadAuthority(files KeyPair) (*authority, error) {
 
 // lostRoot adds what a person can do about something that cannot be made again.
 func lostRoot(err error, files string) error {
-	return remedy.Wrap(err, "put back %s from a backup of this site; only to start a new, empty cluster remove the whole directory `server` of the data directory", files)
+	return remedy.Wrap(err, "copy %s from another server, or restore a lone one from a backup with `atoll snapshot restore --replace FILE`; only to start a new, empty cluster remove the whole directory `server` of the data directory", files)
 }
 
 // newKeyFile makes a key and writes it. P-256 is what every client of Kubernetes can verify, and is made in microseconds.
