@@ -106,6 +106,8 @@ type campaign struct {
 	upgrades   int
 	// crashed is set while the repository has a till that the shop has rolled back.
 	crashed bool
+	// undone is set after the first undo. Until then no good release may take its place, since few steps allow one.
+	undone bool
 	// outages counts the steps after which sales failed and the hub gave the right cause.
 	outages int
 	// patient is set while a server has a sickness.
@@ -321,7 +323,7 @@ func (c *campaign) steps() []step {
 		{"restart", 4, has(""), c.restart},
 		{"power cut", 2, always(true), func(*lab.Node) { c.powerCut() }},
 		{"blank replacement", 2, c.replaceable, func(n *lab.Node) { delete(c.faults, n); c.hurt[n] = true; c.replace(n) }},
-		{"good release", 3, always(releasable), func(*lab.Node) { c.goodRelease() }},
+		{"good release", 3, always(releasable && (c.refusing == "" || c.undone)), func(*lab.Node) { c.goodRelease() }},
 		{"crashing release", 1, always(releasable && c.refusing == ""), func(*lab.Node) { c.crashingRelease() }},
 		{"refusing release", 1, always(releasable && c.refusing == ""), func(*lab.Node) { c.refusingRelease() }},
 		{"bad push", 2, always(releasable && c.refusing == ""), func(*lab.Node) { c.badPush() }},
@@ -410,6 +412,7 @@ func (c *campaign) refusingRelease() {
 // undo takes the default target, which must skip a release that has crashed. A good release then ends the undo.
 func (c *campaign) undo() {
 	c.logf("%s", c.hub.atoll("fleet", "rollout", "undo", "--reason", "sales fail", c.refusing))
+	c.undone = true
 	c.awaitSelling()
 	c.goodRelease()
 }
