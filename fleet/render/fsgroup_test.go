@@ -2,6 +2,7 @@ package render_test
 
 import (
 	"fmt"
+	"io/fs"
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/render"
@@ -10,7 +11,7 @@ import (
 func TestFSGroupThatSpoilsTheSecondStart(t *testing.T) {
 	const database = `{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {selector: {matchLabels: {a: b}}, volumeClaimTemplates: [%s],
   template: {metadata: {labels: {a: b}}, spec: {securityContext: {%s}, volumes: [%s], containers: [{name: c, image: "c:1"}]}}}}`
-	const claim = "{metadata: {name: data}, spec: {storageClassName: replicated, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}"
+	const claim = "{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}"
 	for _, row := range [][4]string{
 		{claim, "fsGroup: 999", "", "OnRootMismatch"},
 		{"", "fsGroup: 999", "{name: data, persistentVolumeClaim: {claimName: data}}", "OnRootMismatch"},
@@ -20,6 +21,16 @@ func TestFSGroupThatSpoilsTheSecondStart(t *testing.T) {
 		{"", "fsGroup: 999", "{name: data, emptyDir: {}}", "!second start"},
 	} {
 		files := rawRepo("", fmt.Sprintf(database, row[0], row[1], row[2]))
-		expect(t, outcome(t, &render.Renderer{}, files, render.Index{}), "accepted", row[3])
+		expect(t, planAt(t, files, render.Site{Name: "k3s", Adopted: true}), row[3])
+		expect(t, planAt(t, files, render.Site{Name: "oslo"}), "!second start")
 	}
+}
+
+func planAt(t *testing.T, files fs.FS, site render.Site) string {
+	t.Helper()
+	_, result, findings := (&render.Renderer{}).Check(t.Context(), files, []render.Site{site}, render.Index{})
+	if len(findings) > 0 {
+		t.Fatal(findings)
+	}
+	return result.Plan.String()
 }

@@ -8,8 +8,11 @@ import (
 )
 
 // warnOfFSGroups finds workloads whose files the kubelet makes writable for the group at each start. The first start
-// finds an empty volume, so the fault shows only after the release has passed its waves.
-func (c *Commit) warnOfFSGroups(_ *Site, objects []placed) {
+// finds an empty volume, so the fault shows only after the release has passed its waves. atoll's own kubelet does it once.
+func (c *Commit) warnOfFSGroups(s *Site, objects []placed) {
+	if !s.Adopted {
+		return
+	}
 	at := []string{"spec", "template", "spec", "securityContext"}
 	for _, o := range objects {
 		if !o.is("apps", "Deployment") && !o.is("apps", "StatefulSet") {
@@ -23,7 +26,7 @@ func (c *Commit) warnOfFSGroups(_ *Site, objects []placed) {
 		mountsClaim := slices.ContainsFunc(volumes, func(volume any) bool { return manifest.Text(volume, "persistentVolumeClaim", "claimName") != "" })
 		if mountsClaim || len(manifest.Claims(o.Data)) > 0 {
 			c.warnOf(o.NamedFinding(slices.Concat(at, []string{"fsGroup"}),
-				"makes all files of the claim writable for the group at each start; PostgreSQL and other programs that check their files then refuse their second start",
+				"makes an adopted cluster give the group write access to all files of the claim at each start; PostgreSQL and other programs that check their files then refuse their second start",
 				"set `fsGroupChangePolicy: OnRootMismatch` beside it, or `Always` if that is meant"))
 		}
 	}

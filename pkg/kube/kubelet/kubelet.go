@@ -89,6 +89,7 @@ func (k *Kubelet) Run(ctx context.Context, ready func()) error {
 			return fmt.Errorf("prepare: %w", err)
 		}
 	}
+	applyFSGroupsOnce(deps.VolumePlugins)
 	if err := keepCSI(ctx, server.HostnameOverride, server.KubeConfig); err != nil {
 		return fmt.Errorf("prepare: %w", err)
 	}

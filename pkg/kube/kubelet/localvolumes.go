@@ -7,6 +7,8 @@ import (
 	"k8s.io/kubernetes/pkg/volume"
 )
 
+const localPluginName = "kubernetes.io/local-volume"
+
 // localPlugin is all that upstream's plugin for local volumes implements.
 type localPlugin interface {
 	volume.PersistentVolumePlugin
@@ -21,7 +23,7 @@ type locator func(*corev1.PersistentVolume) string
 // do: that path may be on a disk that is gone, or still hold the original of a copy.
 func relocateLocalVolumes(plugins []volume.VolumePlugin, locate locator) error {
 	for i, plugin := range plugins {
-		if local, ok := plugin.(localPlugin); ok && plugin.GetPluginName() == "kubernetes.io/local-volume" {
+		if local, ok := plugin.(localPlugin); ok && plugin.GetPluginName() == localPluginName {
 			plugins[i] = relocatingPlugin{local, locate}
 			return nil
 		}
