@@ -15,9 +15,9 @@ const (
 	checkEvery = time.Second
 	// flushEvery is a compromise: each check of a disk wears it.
 	flushEvery = 2 * time.Second
-	// Until recheckFor after a trouble a check runs recheckTimes as often, so that the next fit is known promptly.
+	// Until recheckFor after a trouble a check runs recheckTimes as often, so that the next fit counts in full.
 	recheckTimes = 4
-	recheckFor   = 5 * time.Second
+	recheckFor   = recentWindow
 	// longestUsual keeps one stall from passing for the usual time of the work.
 	longestUsual = 3 * time.Second
 )
