@@ -12,16 +12,36 @@ import (
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 )
 
+const (
+	// noLeader is told by its text, which is all that crosses the wire.
+	noLeader = "the site has no leader, or its leader has changed"
+	// leaderTries, half a second apart, outlast an election.
+	leaderTries = 20
+)
+
 func errNoLeader() error {
-	return remedy.Wrap(errors.New("the site has no leader, or its leader has changed"), "check `atoll status`, and repeat the command")
+	return remedy.Wrap(errors.New(noLeader), "check `atoll status`, and repeat the command")
 }
 
-// Do runs a request on the leader.
+// Do runs a request on the leader, and again on its successor if that does no harm. The work of a backup may itself
+// be what moves the lead.
 func (s *Service) Do(ctx context.Context, r command.Request) (command.Response, error) {
+	repeatable := r.Operation != command.Restore && r.Operation != command.Choose
+	for try := 1; ; try++ {
+		response, err := s.doAtLeader(ctx, r)
+		again := repeatable && err != nil && strings.HasPrefix(err.Error(), noLeader) && try < leaderTries
+		if !again || !retry.Sleep(ctx, time.Second/2) {
+			return response, err
+		}
+	}
+}
+
+func (s *Service) doAtLeader(ctx context.Context, r command.Request) (command.Response, error) {
 	if s.cfg.Leads() {
 		return s.doHere(ctx, r)
 	}
