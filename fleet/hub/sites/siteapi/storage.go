@@ -295,11 +295,12 @@ func (s *storage) update(ctx context.Context, name string, info rest.UpdatedObje
 		if apiequality.Semantic.DeepEqual(updated, old) || dry {
 			return updated, false, nil
 		}
+		var stored *api.Site
 		if updated.DeletionTimestamp != nil && len(updated.Finalizers) == 0 {
-			gone, err := s.store.Delete(ctx, name, old.ResourceVersion)
-			return gone, false, asAPI(err, name)
+			stored, err = s.store.Delete(ctx, name, old.ResourceVersion)
+		} else {
+			stored, err = s.store.Update(ctx, updated)
 		}
-		stored, err := s.store.Update(ctx, updated)
 		if err == nil {
 			return stored, false, nil
 		}
