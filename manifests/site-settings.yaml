@@ -59,7 +59,7 @@ spec:
                   description: Whether nodes forward IPv4 packets between interfaces that are not in networks. Without a value, only nodes that first ran a version before 0.4 do.
                   type: boolean
                 failover:
-                  description: How soon the pods of a silent server move, quick (6 s) or patient (18 s). Without a value, sites founded below capability level 12 are patient, and others quick.
+                  description: How soon the pods of a silent server move, quick (3.5 s) or patient (18 s). Without a value, sites founded below capability level 12 are patient, and others quick.
                   type: string
                   maxLength: 64
                 certificates:
