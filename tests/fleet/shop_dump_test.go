@@ -142,6 +142,7 @@ func (s *shop) dump(l shopLayout, target dumpTarget, files, mebibytes int) (reas
 		// A probe may meet the container just after its end.
 		if strings.HasPrefix(event.InvolvedObject.Name, name+"-") && !strings.Contains(event.Message, "resulted in unknown state") {
 			reasons = append(reasons, event.Reason)
+			s.logf("%s %s, %d times: %s", event.FirstTimestamp.UTC().Format(time.TimeOnly), event.Reason, event.Count, event.Message)
 		}
 	}
 	if job.Status.Failed > 0 || slices.Contains(reasons, "Unhealthy") {
