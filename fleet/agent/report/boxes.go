@@ -11,6 +11,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/informers"
@@ -45,6 +46,8 @@ type Nodes struct {
 
 	reserved map[string]int64 // bytes of each node's memory that are not allocatable
 
+	tainted time.Time // when a node's taints have last changed
+
 	retired, sentRetired []wire.RetiredNode
 }
 
@@ -72,7 +75,7 @@ func (b *Nodes) Run(ctx context.Context) {
 	informer := factory.Core().V1().Nodes().Informer()
 	handler, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    func(o any) { b.set(o) },
-		UpdateFunc: func(_, o any) { b.set(o) },
+		UpdateFunc: b.update,
 		DeleteFunc: b.gone,
 	})
 	if err != nil {
@@ -115,6 +118,17 @@ func slim(o any) (any, error) {
 		})
 	}
 	return o, nil
+}
+
+func (b *Nodes) update(old, o any) {
+	before, _ := old.(*corev1.Node)
+	after, _ := o.(*corev1.Node)
+	if before != nil && after != nil && !equality.Semantic.DeepEqual(before.Spec.Taints, after.Spec.Taints) {
+		b.mu.Lock()
+		b.tainted = time.Now()
+		b.mu.Unlock()
+	}
+	b.set(o)
 }
 
 func (b *Nodes) set(o any) {
@@ -174,10 +188,12 @@ func (b *Nodes) Down() (names []string) {
 	return names
 }
 
-// LastTransition returns when a node has last become ready or ceased to be.
+// LastTransition returns when a node has last become ready or ceased to be, or its taints have changed. A server that is
+// set aside or drained loses its pods, and stays ready.
 func (b *Nodes) LastTransition() (last time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	last = b.tainted
 	for _, node := range b.nodes {
 		if node.Since.After(last) {
 			last = node.Since
