@@ -96,7 +96,29 @@ func progressOf(rollouts map[string]api.Rollout) map[string]string {
 
 func (b *busyHub) awaitProgress(what string, want map[string]api.Rollout) {
 	b.t.Helper()
-	eventually(b.t, time.Minute, what, func() error { return changedValues(progressOf(want), progressOf(b.rollouts())) })
+	eventually(b.t, time.Minute, what, func() error {
+		got := b.rollouts()
+		return changedValues(progressOf(aged(want, got)), progressOf(got))
+	})
+}
+
+// aged allows what time alone does to a recorded rollout: its bake ends, or its slow site fails by its silence, a week
+// after its assignment at the earliest. It then waits for approval.
+func aged(want, got map[string]api.Rollout) map[string]api.Rollout {
+	want = maps.Clone(want)
+	for name, r := range want {
+		if got[name].Status.State != api.RolloutAwaitingApproval {
+			continue
+		}
+		switch st := &r.Status; {
+		case st.State == api.RolloutBaking && time.Now().After(st.Waves[0].BakeUntil.Time):
+			st.State = api.RolloutAwaitingApproval
+		case st.State == api.RolloutRunning && time.Since(st.Waves[0].StartedAt.Time) > 7*24*time.Hour:
+			st.State, st.Failures = api.RolloutAwaitingApproval, 1
+		}
+		want[name] = r
+	}
+	return want
 }
 
 // changedValues names the keys of want that have another value in got.

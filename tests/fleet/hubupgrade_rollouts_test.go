@@ -61,20 +61,6 @@ func TestRolloutsOfTheFourthRelease(t *testing.T) {
 	reopenBusyHub(t, releasedtest.Open(t, "4ed177bf/rollouts.tar.zst"))
 }
 
-// ageRollouts applies what time alone does to the fixture: the bake ends, and the slow site fails by its silence, at
-// most a week and two deadlines after its assignment. Both rollouts then wait for approval.
-func ageRollouts(rollouts map[string]api.Rollout, now time.Time) {
-	for name, r := range rollouts {
-		switch st := &r.Status; {
-		case st.State == api.RolloutBaking && now.After(st.Waves[0].BakeUntil.Time):
-			st.State = api.RolloutAwaitingApproval
-		case st.State == api.RolloutRunning && now.Sub(st.Waves[0].StartedAt.Time) > 9*24*time.Hour:
-			st.State, st.Failures = api.RolloutAwaitingApproval, 1
-		}
-		rollouts[name] = r
-	}
-}
-
 // wantUnchangedByUpgrade also enrols a site, and adds that site to assigned. The new site shows which versions count
 // as approved, and that the hub has begun to assign.
 func (b *busyHub) wantUnchangedByUpgrade(rollouts map[string]api.Rollout, assigned assignments) {

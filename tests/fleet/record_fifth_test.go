@@ -105,7 +105,6 @@ func TestRolloutsOfTheFifthRelease(t *testing.T) {
 func reopenBusyHub(t *testing.T, f releasedtest.Fixture) {
 	var rollouts map[string]api.Rollout
 	noError(t, json.Unmarshal(f.Read("rollouts.json"), &rollouts))
-	ageRollouts(rollouts, time.Now().Add(time.Minute))
 	b := &busyHub{hubProcess: loopbackHub(t, binary(t)), rings: map[string]*sim.Sim{}}
 	b.atoll("hub", "restore", "--from", f.Path("hub.backup"), "--data-dir", b.dir)
 	assigned := assignmentsIn(t, f.Path("hub.backup"))
