@@ -51,6 +51,21 @@ func (s *shop) wantNoRefusal(what string, till *salesLog, began time.Time) {
 		time.Since(began).Round(time.Second), till.slowest(began).Round(10*time.Millisecond))
 	if refused > 0 {
 		s.t.Errorf("%s refused sales at %s/sale: %v", what, till.prefix, till.outages(began))
+		s.logFailovers(began)
+	}
+}
+
+// logFailovers says why the site has moved or paused pods, since a report may lack the nodes' logs.
+func (s *shop) logFailovers(after time.Time) {
+	s.t.Helper()
+	for _, n := range s.nodes {
+		log, err := n.Logs()
+		noError(s.t, err)
+		for line := range strings.Lines(log) {
+			if len(stampsOf(line, after, "msg=fail-over"))+len(stampsOf(line, after, "this node is cut off")) > 0 {
+				s.t.Logf("%s: %s", n.Hostname(), strings.TrimSpace(line))
+			}
+		}
 	}
 }
 
