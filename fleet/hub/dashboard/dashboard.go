@@ -1,7 +1,7 @@
 // Package dashboard shows the fleet to people in a browser, live: all sites at once, rollouts and their waves, one site, one app.
 //
 // Data: the hub puts what it knows of sites into a Fleet, which is small, in memory, and gives every change a number. A browser fetches the
-// whole fleet once, in columns, filters and groups it by itself, and is sent what has changed since over server-sent events. Nothing is
+// whole fleet once, in columns, filters and groups it by itself, and then polls for what has changed since (poll.go). Nothing is
 // queued for a browser: each round asks for the rows with a higher number than the last, so one that is slow or was away gets less often
 // what others get at once.
 //
