@@ -1,7 +1,7 @@
 // Package marks reads the annotations by which objects steer Argo CD, Flux and Helm.
 //
 // A mark is either honoured, by adding atoll's annotation of the same meaning, or reported with its nearest
-// equivalent. docs/fleet/equivalents.md lists them.
+// equivalent. README.md lists them.
 package marks
 
 import (
