@@ -81,10 +81,23 @@ func (b *busyHub) awaitVersions(what string, want assignments) {
 	})
 }
 
+// aged returns a recorded status as time alone will leave it: the bake ends, and the slow site fails by its silence, a week
+// after its assignment at the earliest. Both rollouts then wait for approval.
+func aged(st api.RolloutStatus) api.RolloutStatus {
+	switch {
+	case st.State == api.RolloutBaking && time.Now().After(st.Waves[0].BakeUntil.Time):
+		st.State = api.RolloutAwaitingApproval
+	case st.State == api.RolloutRunning && st.Waves[0].Name == "slow" && time.Since(st.Waves[0].StartedAt.Time) > 7*24*time.Hour:
+		st.State, st.Failures = api.RolloutAwaitingApproval, 1
+	}
+	return st
+}
+
 // progressOf returns what neither an upgrade nor another app's change may alter in each rollout.
 func progressOf(rollouts map[string]api.Rollout) map[string]string {
 	all := map[string]string{}
 	for name, r := range rollouts {
+		r.Status = aged(r.Status)
 		all[name] = fmt.Sprintf("%s in wave %d, %d failures, hold %t, undo %q, promote %d, UID %s",
 			r.Status.State, r.Status.Wave, r.Status.Failures, r.Spec.Hold, r.Spec.Undo, r.Spec.Promote, r.UID)
 		if r.Status.State == api.RolloutBaking {
@@ -96,29 +109,7 @@ func progressOf(rollouts map[string]api.Rollout) map[string]string {
 
 func (b *busyHub) awaitProgress(what string, want map[string]api.Rollout) {
 	b.t.Helper()
-	eventually(b.t, time.Minute, what, func() error {
-		got := b.rollouts()
-		return changedValues(progressOf(aged(want, got)), progressOf(got))
-	})
-}
-
-// aged allows what time alone does to a recorded rollout: its bake ends, or its slow site fails by its silence, a week
-// after its assignment at the earliest. It then waits for approval.
-func aged(want, got map[string]api.Rollout) map[string]api.Rollout {
-	want = maps.Clone(want)
-	for name, r := range want {
-		if got[name].Status.State != api.RolloutAwaitingApproval {
-			continue
-		}
-		switch st := &r.Status; {
-		case st.State == api.RolloutBaking && time.Now().After(st.Waves[0].BakeUntil.Time):
-			st.State = api.RolloutAwaitingApproval
-		case st.State == api.RolloutRunning && time.Since(st.Waves[0].StartedAt.Time) > 7*24*time.Hour:
-			st.State, st.Failures = api.RolloutAwaitingApproval, 1
-		}
-		want[name] = r
-	}
-	return want
+	eventually(b.t, time.Minute, what, func() error { return changedValues(progressOf(want), progressOf(b.rollouts())) })
 }
 
 // changedValues names the keys of want that have another value in got.
