@@ -28,7 +28,7 @@ const (
 	// sellsWithin bounds the shop's own repair, once it has what it needs.
 	sellsWithin = 5 * time.Minute
 	// stepsPerMaintenance rations the one step that takes as long as ten others.
-	stepsPerMaintenance = 50
+	stepsPerMaintenance = 100
 )
 
 // fault is what the campaign has done to a node.
@@ -192,10 +192,19 @@ func (c *campaign) describe() string {
 func (c *campaign) watchForFalseAlarms() {
 	for ; c.t.Context().Err() == nil; time.Sleep(time.Second) {
 		t, err := c.hubVerdict()
+		said := time.Now()
 		// A connected site is silent while nothing changes, so the hub cannot tell a cut uplink from a lasting outage.
-		if last, length := c.sales.streak(); err == nil && t.State == wire.CannotTrade && last.err == nil && length > clearedWithin && len(c.site.Cuts()) == 0 {
+		if err != nil || t.State != wire.CannotTrade || len(c.site.Cuts()) > 0 {
+			continue
+		}
+		// A sale that hangs is not in the log yet, and the hub may know of the outage first.
+		last, length := c.sales.streak()
+		for ; last.began.Before(said) && c.t.Context().Err() == nil; last, length = c.sales.streak() {
+			time.Sleep(100 * time.Millisecond)
+		}
+		if length -= last.ended.Sub(said); last.err == nil && length > clearedWithin {
 			c.mu.Lock()
-			c.falseNos = append(c.falseNos, fmt.Sprintf("at %s, after %s of sales: %s", time.Now().UTC().Format(time.TimeOnly), length, t.Text))
+			c.falseNos = append(c.falseNos, fmt.Sprintf("at %s, after %s of sales: %s", said.UTC().Format(time.TimeOnly), length, t.Text))
 			c.mu.Unlock()
 		}
 	}
