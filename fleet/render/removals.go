@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/retention"
 	"github.com/atollhq/atoll/fleet/internal/team"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/retention"
 )
 
 // Markers are annotations or labels that tell a site how to treat an object.

@@ -211,6 +211,7 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 		return err
 	}
 	n.trouble(manifests.Problems)
+	n.advise(manifests.Kept)
 	n.mu.Lock()
 	n.site, n.member, n.servers = manifests, parts, site.servers
 	n.mu.Unlock()

@@ -51,6 +51,8 @@ var adapters = []string{
 
 // neighbours may import one another although both are features. The key is "importer -> imported".
 var neighbours = exceptions{
+	"fleet/api/wire -> internal/contract/guarded": "a node's manifests have the same guards, and it needs only the standard library",
+
 	"pkg/ingress/atoll-ingress -> pkg/volume/replicator": "one binary serves both, to keep the download small",
 
 	"pkg/security/rekey -> pkg/security/pki":        "a rekey replaces the keys that this package defines",

@@ -14,8 +14,8 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/cluster"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/retention"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
+	"github.com/atollhq/atoll/internal/retention"
 )
 
 // DeletionStep says when an object is deleted, relative to the others of its app.

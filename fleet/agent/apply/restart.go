@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/podneeds"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
+	"github.com/atollhq/atoll/internal/retention/podconfigs"
 )
 
 // A release that changes a ConfigMap or Secret rolls the workloads that read it. The object gets the time of the change
@@ -181,7 +182,7 @@ func StampEntry(config cluster.Ref, at string) string {
 
 // ConfigsOf lists the ConfigMaps and Secrets that the containers of a workload read, each once.
 func ConfigsOf(workload *unstructured.Unstructured) (configs []cluster.Ref) {
-	for _, c := range takeover.ConfigsOf(workload) {
+	for _, c := range podconfigs.Of(workload) {
 		configs = append(configs, cluster.Ref{Kind: c.Kind, Namespace: workload.GetNamespace(), Name: c.Name})
 	}
 	return configs

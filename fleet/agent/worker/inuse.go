@@ -13,7 +13,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/cluster"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/retention"
+	"github.com/atollhq/atoll/internal/retention"
 )
 
 // spareInUse takes out of p.delete what the pods of the previous release need, and returns it. Those pods serve until

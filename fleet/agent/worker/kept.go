@@ -13,8 +13,8 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/message"
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/retention"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
+	"github.com/atollhq/atoll/internal/retention"
 )
 
 // planPruning decides what happens to the objects that have left an app. It starts from plan, and corrects that by what

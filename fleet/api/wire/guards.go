@@ -3,6 +3,8 @@ package wire
 import (
 	"fmt"
 	"slices"
+
+	"github.com/atollhq/atoll/internal/contract/guarded"
 )
 
 // Guards are what keeps a release from deleting more than somebody meant. The hub's plan and the site ask the same methods, so that what the plan says
@@ -17,28 +19,11 @@ type Guards struct {
 }
 
 // Object names an object of Kubernetes.
-type Object struct{ Group, Kind, Namespace, Name string }
-
-// guarded are the kinds that hold data or other objects.
-var guarded = []Object{
-	{Kind: "Namespace"}, {Group: "apiextensions.k8s.io", Kind: "CustomResourceDefinition"},
-	{Kind: "PersistentVolumeClaim"}, {Kind: "PersistentVolume"}, {Group: "apps", Kind: "StatefulSet"},
-	{Group: snapshotGroup, Kind: "VolumeSnapshot"}, {Group: snapshotGroup, Kind: "VolumeSnapshotContent"},
-}
-
-const snapshotGroup = "snapshot.storage.k8s.io"
-
-// IsSnapshot reports whether o is a VolumeSnapshot or its content. Sites below CapabilityVerdict do not guard those.
-func (o Object) IsSnapshot() bool {
-	return o.Group == snapshotGroup && slices.Contains(guarded, Object{Group: o.Group, Kind: o.Kind})
-}
-
-// GuardedGroupKinds is GuardedKinds with the API groups.
-func GuardedGroupKinds() []Object { return slices.Clone(guarded) }
+type Object = guarded.Object
 
 // GuardedKinds lists the kinds that stay unless an app allows to delete them.
 func GuardedKinds() (kinds []string) {
-	for _, o := range guarded {
+	for _, o := range guarded.Kinds() {
 		kinds = append(kinds, o.Kind)
 	}
 	return kinds
@@ -52,7 +37,7 @@ func (g Guards) Keeps(o Object, removed bool) string {
 	switch {
 	case removed && g.KeepOnRemoval:
 		return "keepOnRemoval"
-	case slices.Contains(guarded, Object{Group: o.Group, Kind: o.Kind}) && !allowed:
+	case o.IsGuarded() && !allowed:
 		return "guards.allowDelete does not name " + o.Kind
 	}
 	return ""

@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/retention/podconfigs"
 )
 
 // Action is what the agent will do with an object.
@@ -176,7 +177,7 @@ func restartReaders(steps []Step, keepPods map[string]bool) {
 			keepPods[workload.App] || marked(takeover.AnnotationRestart, "false", workload.object) {
 			continue
 		}
-		for _, config := range takeover.ConfigsOf(workload.object) {
+		for _, config := range podconfigs.Of(workload.object) {
 			name := path.Join(config.Kind, workload.object.GetNamespace(), config.Name)
 			if slices.ContainsFunc(steps, func(s Step) bool { return s.Object == name && s.Action == Change }) {
 				workload.Notes = append(workload.Notes, "reads "+name+", which changes")

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 
 	"github.com/atollhq/atoll/internal/remedy"
@@ -31,11 +32,12 @@ var setKind = schema.GroupVersionKind{Group: "atoll.dev", Version: "v1", Kind: "
 // server's memory.
 type cluster struct {
 	discovery discovery.DiscoveryInterface
-	factory   apply.ClientFactory
+	client    dynamic.Interface
+	metadata  metadata.Interface
 
 	mu       sync.Mutex
 	warnings []string
-	kinds    map[schema.GroupVersionKind]bool // that are known to exist
+	kinds    map[schema.GroupVersionKind]schema.GroupVersionResource // that are known to exist
 	apply    apply.Apply
 }
 
@@ -49,12 +51,11 @@ func newCluster(cfg *rest.Config) (*cluster, error) {
 	if c.discovery, err = discovery.NewDiscoveryClientForConfig(cfg); err != nil {
 		return nil, fmt.Errorf("make client: %w", err)
 	}
-	client, err := dynamic.NewForConfig(cfg)
-	if err != nil {
+	if c.client, err = dynamic.NewForConfig(cfg); err != nil {
 		return nil, fmt.Errorf("make client: %w", err)
 	}
-	c.factory = func(gvr schema.GroupVersionResource) (dynamic.NamespaceableResourceInterface, error) {
-		return client.Resource(gvr), nil
+	if c.metadata, err = metadata.NewForConfig(cfg); err != nil {
+		return nil, fmt.Errorf("make client: %w", err)
 	}
 	c.forget()
 	return c, nil
@@ -62,8 +63,10 @@ func newCluster(cfg *rest.Config) (*cluster, error) {
 
 // forget drops what is known about kinds: a definition may have been made again in another form.
 func (c *cluster) forget() {
-	c.apply = apply.New(c.discovery, c.factory)
-	c.kinds = map[schema.GroupVersionKind]bool{}
+	c.apply = apply.New(c.discovery, func(gvr schema.GroupVersionResource) (dynamic.NamespaceableResourceInterface, error) {
+		return c.client.Resource(gvr), nil
+	})
+	c.kinds = map[schema.GroupVersionKind]schema.GroupVersionResource{}
 }
 
 // HandleWarningHeader implements rest.WarningHandler.
@@ -85,7 +88,7 @@ func (c *cluster) takeWarnings() []string {
 
 // known tells whether the API has the kind.
 func (c *cluster) known(gvk schema.GroupVersionKind) (bool, error) {
-	if c.kinds[gvk] {
+	if _, ok := c.kinds[gvk]; ok {
 		return true, nil
 	}
 	list, err := c.discovery.ServerResourcesForGroupVersion(gvk.GroupVersion().String())
@@ -97,7 +100,7 @@ func (c *cluster) known(gvk schema.GroupVersionKind) (bool, error) {
 	}
 	for _, r := range list.APIResources {
 		if r.Kind == gvk.Kind && !strings.Contains(r.Name, "/") {
-			c.kinds[gvk] = true
+			c.kinds[gvk] = gvk.GroupVersion().WithResource(r.Name)
 			return true, nil
 		}
 	}
@@ -112,11 +115,14 @@ type result struct {
 	soon     bool // all of them are about something that another object or file may be about to bring
 
 	terminating bool // an object's namespace is being deleted
+
+	kept []schema.GroupVersionKind // of objects that left the set and were not deleted
 }
 
 // put makes the objects of the set path those in docs: creates and changes them, takes over those that exist already, and removes
 // what the set had in the kinds of prune. An object of a kind that is not known (yet) is left out and reported.
-func (c *cluster) put(ctx context.Context, path string, docs []Document, prune []schema.GroupVersionKind) result {
+// What another of files has, and what holds data, is not removed.
+func (c *cluster) put(ctx context.Context, path string, docs []Document, prune []schema.GroupVersionKind, files declared) result {
 	c.takeWarnings()
 	r := result{waits: true, soon: true}
 	order(docs)
@@ -160,8 +166,15 @@ func (c *cluster) put(ctx context.Context, path string, docs []Document, prune [
 			old = append(old, gvk)
 		}
 	}
-	err := c.apply.WithContext(ctx).WithDynamicLookup().WithRateLimiting(10).WithSetID("manifest").
-		WithOwnerKey(metav1.NamespaceSystem+"/"+path, setKind).WithGVK(old...).Apply(set)
+	if !strings.HasPrefix(path, packagedPrefix) { // the program's own objects go by the order of --disable
+		var err error
+		if r.kept, err = c.guard(ctx, path, present, old, files); err != nil {
+			r.add(Document{}, err)
+			return r
+		}
+	}
+	err := c.apply.WithContext(ctx).WithDynamicLookup().WithRateLimiting(10).WithSetID(setID).
+		WithOwner(ownerOf(path)).WithGVK(old...).Apply(set)
 	for _, err := range each(err) {
 		if apierrors.IsNotFound(err) && strings.HasPrefix(err.Error(), "failed to delete ") {
 			continue // somebody was faster

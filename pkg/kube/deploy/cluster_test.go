@@ -20,6 +20,7 @@ import (
 	fakediscovery "k8s.io/client-go/discovery/fake"
 	fakedynamic "k8s.io/client-go/dynamic/fake"
 	"k8s.io/client-go/kubernetes/scheme"
+	fakemetadata "k8s.io/client-go/metadata/fake"
 	ktesting "k8s.io/client-go/testing"
 
 	"github.com/atollhq/atoll/internal/remedy"
@@ -30,20 +31,28 @@ var (
 	cms   = schema.GroupVersionResource{Version: "v1", Resource: "configmaps"}
 	nss   = schema.GroupVersionResource{Version: "v1", Resource: "namespaces"}
 	tills = schema.GroupVersionResource{Group: "shop.example", Version: "v1", Resource: "tills"}
+
+	claims       = schema.GroupVersionResource{Version: "v1", Resource: "persistentvolumeclaims"}
+	statefulSets = schema.GroupVersionResource{Group: "apps", Version: "v1", Resource: "statefulsets"}
 )
 
 // api is wrangler's apply, for real, on the dynamic client of a test.
 type api struct {
-	t       *testing.T
-	client  *fakedynamic.FakeDynamicClient
-	kinds   *fakediscovery.FakeDiscovery
-	cluster deploy.Cluster
+	t        *testing.T
+	client   *fakedynamic.FakeDynamicClient
+	kinds    *fakediscovery.FakeDiscovery
+	metadata *fakemetadata.FakeMetadataClient
+	cluster  deploy.Cluster
 }
 
 func newAPI(t *testing.T, objects ...runtime.Object) *api {
-	a := &api{t: t}
+	partial := runtime.NewScheme()
+	if err := metav1.AddMetaToScheme(partial); err != nil {
+		t.Fatal(err)
+	}
+	a := &api{t: t, metadata: fakemetadata.NewSimpleMetadataClient(partial)}
 	a.client = fakedynamic.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), map[schema.GroupVersionResource]string{
-		cms: "ConfigMapList", nss: "NamespaceList", tills: "TillList",
+		cms: "ConfigMapList", nss: "NamespaceList", tills: "TillList", claims: "PersistentVolumeClaimList", statefulSets: "StatefulSetList",
 	}, objects...)
 	// The tracker cannot do a strategic merge of objects without a type.
 	a.client.PrependReactor("patch", "*", func(action ktesting.Action) (bool, runtime.Object, error) {
@@ -76,8 +85,9 @@ func newAPI(t *testing.T, objects ...runtime.Object) *api {
 	a.kinds = &fakediscovery.FakeDiscovery{Fake: &ktesting.Fake{}}
 	a.kinds.Resources = []*metav1.APIResourceList{{GroupVersion: "v1", APIResources: []metav1.APIResource{
 		{Name: "configmaps", Kind: "ConfigMap", Namespaced: true}, {Name: "namespaces", Kind: "Namespace"},
-	}}}
-	a.cluster = deploy.NewCluster(a.kinds, a.client)
+		{Name: claims.Resource, Kind: "PersistentVolumeClaim", Namespaced: true},
+	}}, {GroupVersion: "apps/v1", APIResources: []metav1.APIResource{{Name: statefulSets.Resource, Kind: "StatefulSet", Namespaced: true}}}}
+	a.cluster = deploy.NewCluster(a.kinds, a.client, a.metadata)
 	return a
 }
 
@@ -232,8 +242,8 @@ func TestNamespacesThatCannotBeDeleted(t *testing.T) {
 		return false, nil, nil
 	})
 	ns := schema.GroupVersionKind{Version: "v1", Kind: "Namespace"}
-	a.ok(a.put("f", "apiVersion: v1\nkind: Namespace\nmetadata: {name: kube-system}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n"))
-	a.ok(a.put("f", "", ns))
+	a.ok(a.put("packaged/f", "apiVersion: v1\nkind: Namespace\nmetadata: {name: kube-system}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n"))
+	a.ok(a.put("packaged/f", "", ns))
 	if a.get(nss, "", "shop") != nil || a.get(nss, "", "kube-system") == nil {
 		t.Error("wrong namespaces left")
 	}
@@ -288,7 +298,7 @@ func TestAFailedDiscoveryRemovesNothing(t *testing.T) {
 	const text = "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n"
 	a := newAPI(t)
 	a.ok(a.put("f", text))
-	a.cluster = deploy.NewCluster(a.kinds, a.client) // as on another server, which does not know the kind yet
+	a.cluster = deploy.NewCluster(a.kinds, a.client, a.metadata) // as on another server, which does not know the kind yet
 	failed := false
 	a.kinds.PrependReactor("get", "resource", func(ktesting.Action) (bool, runtime.Object, error) {
 		if failed {

@@ -12,6 +12,12 @@
 // Objects without a namespace go to "default". Namespaces and kinds are made before what needs them, within a file; a kind that is not known yet is waited for.
 // Everything that failed is tried again, first soon, later every five minutes.
 //
+// # What is never deleted
+//
+// People's files have the guards of a release (packages guarded and retention). An object that holds data, would take data along, or is
+// needed by the pods of such an object is kept when it leaves its file, until somebody deletes it or a file has it again. An object that
+// another file has is handed to that file, so a rename deletes nothing.
+//
 // # Who owns an object
 //
 // Applying is a three-way merge by wrangler's apply, as in K3s: fields that the file has are set, fields that it had and no
@@ -75,8 +81,9 @@ type Manifests struct {
 
 	mu     sync.Mutex
 	files  map[string]FileStatus
-	folder error // why the folder could not be looked through
-	api    error // why the API server could not be asked
+	kept   map[string][]string // the names of kept objects, by the file that they have left
+	folder error               // why the folder could not be looked through
+	api    error               // why the API server could not be asked
 }
 
 // New returns the component. It touches no disk.

@@ -9,6 +9,7 @@ import (
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/tools/record"
 )
 
@@ -41,16 +42,14 @@ type Result struct {
 // Cluster is a cluster on clients of a test.
 type Cluster struct{ c *cluster }
 
-func NewCluster(d discovery.DiscoveryInterface, client dynamic.Interface) Cluster {
-	c := &cluster{discovery: d, factory: func(gvr schema.GroupVersionResource) (dynamic.NamespaceableResourceInterface, error) {
-		return client.Resource(gvr), nil
-	}}
+func NewCluster(d discovery.DiscoveryInterface, client dynamic.Interface, meta metadata.Interface) Cluster {
+	c := &cluster{discovery: d, client: client, metadata: meta}
 	c.forget()
 	return Cluster{c}
 }
 
 func (c Cluster) Put(ctx context.Context, path string, docs []Document, prune []schema.GroupVersionKind) Result {
-	r := c.c.put(ctx, path, docs, prune)
+	r := c.c.put(ctx, path, docs, prune, nil)
 	return Result{r.errs, r.warnings, r.waits, r.soon}
 }
 
@@ -67,9 +66,13 @@ func (s Store) Update(ctx context.Context, paths []string, change func(*Entry) b
 // PutFunc plays the cluster.
 type PutFunc func(path string, docs []Document, prune []schema.GroupVersionKind) Result
 
-func (f PutFunc) put(_ context.Context, path string, docs []Document, prune []schema.GroupVersionKind) result {
+func (f PutFunc) put(_ context.Context, path string, docs []Document, prune []schema.GroupVersionKind, _ declared) result {
 	r := f(path, docs, prune)
 	return result{errs: r.Errs, warnings: r.Warnings, waits: r.Waits, soon: r.Soon}
+}
+
+func (PutFunc) kept(context.Context, []schema.GroupVersionKind) (map[string][]string, error) {
+	return nil, nil
 }
 
 // Worker is the loop's body, driven by a test's clock.
@@ -86,6 +89,9 @@ func NewWorker(cfg Config, identity string, client kubernetes.Interface, put Put
 	}
 	return Worker{newWorker(m, identity, packaged, store{client}, put, events), m}, nil
 }
+
+// Use replaces the PutFunc.
+func (w Worker) Use(c Cluster) { w.cluster = c.c }
 
 func (w Worker) Pass(now time.Time) time.Duration { return w.pass(context.Background(), now) }
 func (w Worker) Settled() bool                    { return w.settled }

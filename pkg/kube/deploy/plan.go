@@ -89,9 +89,7 @@ type Conflict struct {
 //
 // Applying comes before pruning: an object that moves from one file to another is taken over, not deleted and made again.
 func Plan(sources []Source, record Record, me string, again func(path string) bool) ([]Action, []Conflict) {
-	sources = slices.SortedFunc(slices.Values(sources), func(a, b Source) int {
-		return cmp.Or(cmp.Compare(rank(a.Path), rank(b.Path)), cmp.Compare(a.Path, b.Path))
-	})
+	sources = ranked(sources)
 	leave, conflicts := conflictsOf(sources)
 	var actions []Action
 	present := map[string]bool{}
@@ -122,6 +120,24 @@ func Plan(sources []Source, record Record, me string, again func(path string) bo
 }
 
 const packagedPrefix = "packaged/"
+
+// ranked sorts sources so that an object belongs to the first that has it.
+func ranked(sources []Source) []Source {
+	return slices.SortedFunc(slices.Values(sources), func(a, b Source) int {
+		return cmp.Or(cmp.Compare(rank(a.Path), rank(b.Path)), cmp.Compare(a.Path, b.Path))
+	})
+}
+
+// declaredBy returns the file to which each object belongs.
+func declaredBy(sources []Source) declared {
+	files := declared{}
+	for _, s := range slices.Backward(ranked(sources)) {
+		for _, k := range s.Keys {
+			files[k] = s.Path
+		}
+	}
+	return files
+}
 
 // rank puts what the program brings before what people add.
 func rank(path string) int {

@@ -18,8 +18,8 @@ import (
 
 func (w *worker) pruned(a Action) {
 	w.m.drop(a.Path)
-	w.m.log.Info("objects of a removed manifest deleted", "file", a.Path)
-	w.event(corev1.EventTypeNormal, "ManifestRemoved", a.Path+" is gone, its objects were deleted")
+	w.m.log.Info("removed manifest pruned", "file", a.Path)
+	w.event(corev1.EventTypeNormal, "ManifestRemoved", a.Path+" is gone, its objects were deleted unless they hold data or are in another file")
 }
 
 // event is attached to the record, the only object that stands for all manifests.

@@ -33,7 +33,9 @@ const (
 
 // putter is what the worker needs of the cluster.
 type putter interface {
-	put(ctx context.Context, path string, docs []Document, prune []schema.GroupVersionKind) result
+	put(ctx context.Context, path string, docs []Document, prune []schema.GroupVersionKind, files declared) result
+	// kept names the kept objects of the kinds, by the file that they have left.
+	kept(ctx context.Context, kinds []schema.GroupVersionKind) (map[string][]string, error)
 }
 
 // recorder is what the worker needs to remember.
@@ -92,6 +94,7 @@ type worker struct {
 	synced   found  // the look whose files are durable
 	record   Record // nil until loaded
 	resync   time.Time
+	keptAt   time.Time // when to list the kept objects again
 	apiFails int
 	settled  bool // the carried manifests are in the cluster
 
@@ -171,11 +174,12 @@ func (w *worker) pass(ctx context.Context, now time.Time) time.Duration {
 		}
 		actions, conflicts = Plan(sources, w.record, w.identity, again)
 	}
-	if err := w.do(ctx, actions, now); err != nil && ctx.Err() == nil {
+	if err := w.do(ctx, actions, declaredBy(sources), now); err != nil && ctx.Err() == nil {
 		w.record = nil
 		return w.apiFailed(err)
 	}
 	w.apiFails = 0
+	w.lookAtKept(ctx, now)
 	w.report(look, sources, conflicts, now)
 	return max(w.next.Sub(now), 50*time.Millisecond)
 }
@@ -276,7 +280,7 @@ func (w *worker) sources(look found, complete bool, now time.Time) []Source {
 }
 
 // do carries out the actions. It fails only when the record cannot be written.
-func (w *worker) do(ctx context.Context, actions []Action, now time.Time) error {
+func (w *worker) do(ctx context.Context, actions []Action, files declared, now time.Time) error {
 	// A file that is still being written may take over what is about to be removed.
 	patience := slices.ContainsFunc(slices.Collect(maps.Values(w.files)), func(f *file) bool { return !f.read })
 	actions = slices.DeleteFunc(actions, func(a Action) bool {
@@ -297,7 +301,11 @@ func (w *worker) do(ctx context.Context, actions []Action, now time.Time) error 
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if w.perform(ctx, a, now) {
+		kept, ok := w.perform(ctx, a, files, now)
+		if err := w.recordKept(ctx, kept); err != nil {
+			return err
+		}
+		if ok {
 			done[a.Path] = a
 		}
 	}
@@ -381,11 +389,7 @@ func (w *worker) announce(ctx context.Context, actions []Action) error {
 		return nil
 	}
 	updated, err := w.store.update(ctx, news, func(e *Entry) bool {
-		for _, k := range w.file(e.Path).kinds {
-			if !slices.Contains(e.Kinds, k) {
-				e.Kinds = append(slices.Clone(e.Kinds), k)
-			}
-		}
+		e.Kinds = addKinds(e.Kinds, w.file(e.Path).kinds...)
 		if _, held := e.Holders[w.identity]; !held {
 			// A disk of this node that is gone holds nothing any more.
 			maps.DeleteFunc(e.Holders, func(_ string, h Holder) bool { return h.Node == w.m.cfg.Node })
@@ -406,10 +410,10 @@ func (w *worker) file(path string) *file {
 	return w.files[path]
 }
 
-// perform does one action and tells whether it succeeded.
-func (w *worker) perform(ctx context.Context, a Action, now time.Time) bool {
+// perform does one action. It returns the kinds of the objects that it has kept, and whether it succeeded.
+func (w *worker) perform(ctx context.Context, a Action, files declared, now time.Time) (kept []schema.GroupVersionKind, ok bool) {
 	if a.Verb == Forget {
-		return true
+		return nil, true
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyWithin)
 	defer cancel()
@@ -421,13 +425,15 @@ func (w *worker) perform(ctx context.Context, a Action, now time.Time) bool {
 			var err error
 			if content, err = read(w.m.cfg.Folder, a.Path, f.stamp); err != nil {
 				w.wake(now.Add(settleTime)) // it changed just now
-				return false
+				return nil, false
 			}
 		}
 		docs, _ = Parse(a.Path, content)
 		docs = slices.DeleteFunc(docs, func(d Document) bool { return slices.Contains(a.Leave, keyOf(d)) })
 	}
-	r := w.cluster.put(ctx, a.Path, docs, w.record[a.Path].Kinds)
+	// With the kinds of kept objects, the guards see what those still need.
+	r := w.cluster.put(ctx, a.Path, docs, addKinds(w.record[a.Path].Kinds, w.record[keptPath].Kinds...), files)
+	w.keptAt = now
 	if len(r.errs) > 0 {
 		t := w.attempts[a.Path]
 		if t.hash != a.Hash || t.verb != a.Verb {
@@ -438,18 +444,18 @@ func (w *worker) perform(ctx context.Context, a Action, now time.Time) bool {
 		t.at = now.Add(t.retry())
 		w.attempts[a.Path] = t
 		w.wake(t.at)
-		return false
+		return r.kept, false
 	}
 	delete(w.attempts, a.Path)
 	if a.Verb == Prune {
 		delete(w.gone, a.Path)
 		w.pruned(a)
-		return true
+		return r.kept, true
 	}
 	f.applied, f.warns = f.keys, r.warnings
 	if w.record[a.Path].Hash != a.Hash { // else it was only compared
 		w.m.log.Info("manifest applied", "file", a.Path, "objects", len(docs))
 		w.event(corev1.EventTypeNormal, "ManifestApplied", a.Path+" was applied")
 	}
-	return true
+	return r.kept, true
 }

@@ -1,4 +1,5 @@
-package takeover
+// Package podconfigs finds the ConfigMaps and Secrets that a workload's pods read.
+package podconfigs
 
 import (
 	"slices"
@@ -11,19 +12,19 @@ import (
 // Config names a ConfigMap or Secret in a workload's namespace. The workload's pods restart when its data changes.
 type Config struct{ Kind, Name string }
 
-// ConfigsOf lists the ConfigMaps and Secrets that the containers of a workload read, each once.
-func ConfigsOf(workload *unstructured.Unstructured) []Config {
+// Of lists the ConfigMaps and Secrets that the containers of a workload read, each once.
+func Of(workload *unstructured.Unstructured) []Config {
 	field, _, _ := unstructured.NestedFieldNoCopy(workload.Object, "spec", "template", "spec")
 	content, _ := field.(map[string]any)
 	var pod corev1.PodSpec
 	if runtime.DefaultUnstructuredConverter.FromUnstructured(content, &pod) != nil {
 		return nil // the API server reports what is wrong
 	}
-	return ConfigsOfPod(&pod)
+	return OfPod(&pod)
 }
 
-// ConfigsOfPod is ConfigsOf for a pod's spec.
-func ConfigsOfPod(pod *corev1.PodSpec) (configs []Config) {
+// OfPod is Of for a pod's spec.
+func OfPod(pod *corev1.PodSpec) (configs []Config) {
 	add := func(kind, name string) {
 		if r := (Config{kind, name}); name != "" && !slices.Contains(configs, r) {
 			configs = append(configs, r)

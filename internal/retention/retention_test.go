@@ -5,11 +5,10 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/retention"
+	"github.com/atollhq/atoll/internal/retention"
 )
 
-func parse(t *testing.T, text string) (o wire.Manifest) {
+func parse(t *testing.T, text string) (o retention.Manifest) {
 	t.Helper()
 	if err := yaml.Unmarshal([]byte(text), &o); err != nil {
 		t.Fatal(err)
@@ -47,11 +46,11 @@ func TestNeeded(t *testing.T) {
 		{policy + `metadata: {name: a, namespace: shop}, spec: {podSelector: {matchLabels: {app: db}}}`, true, false},
 		{policy + `metadata: {name: b, namespace: shop}, spec: {podSelector: {matchLabels: {app: till}}}`, false, false},
 	}
-	var leaving []wire.Manifest
+	var leaving []retention.Manifest
 	for _, row := range rows {
 		leaving = append(leaving, parse(t, "{"+row.object+"}"))
 	}
-	kept := []wire.Manifest{parse(t, `{apiVersion: v1, kind: Namespace, metadata: {name: shop}}`), parse(t, database)}
+	kept := []retention.Manifest{parse(t, `{apiVersion: v1, kind: Namespace, metadata: {name: shop}}`), parse(t, database)}
 	removed, inUpdate := retention.Needed(kept, leaving, true), retention.Needed(kept, leaving, false)
 	for i, row := range rows {
 		if (removed[i] == 1) != row.removed || (inUpdate[i] == 1) != row.inUpdate {
@@ -63,7 +62,7 @@ func TestNeeded(t *testing.T) {
 func TestADroppedBindingIsRevokedWhileTheAppHasItsAccount(t *testing.T) {
 	binding := parse(t, `{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: a},
   roleRef: {kind: ClusterRole, name: admin}, subjects: [{kind: ServiceAccount, name: db, namespace: shop}]}`)
-	if needed := retention.Needed([]wire.Manifest{parse(t, database)}, []wire.Manifest{binding}, false); len(needed) > 0 {
+	if needed := retention.Needed([]retention.Manifest{parse(t, database)}, []retention.Manifest{binding}, false); len(needed) > 0 {
 		t.Error("the binding stays")
 	}
 }
@@ -75,7 +74,7 @@ func TestPodsOfOtherKinds(t *testing.T) {
 		`{apiVersion: v1, kind: Pod, metadata: {name: a}, ` + pod + `}`,
 		`{apiVersion: batch/v1, kind: CronJob, metadata: {name: a}, spec: {jobTemplate: {spec: {template: {` + pod + `}}}}}`,
 	} {
-		if needed := retention.Needed([]wire.Manifest{parse(t, workload)}, []wire.Manifest{secret}, true); len(needed) != 1 {
+		if needed := retention.Needed([]retention.Manifest{parse(t, workload)}, []retention.Manifest{secret}, true); len(needed) != 1 {
 			t.Errorf("%s loses its Secret", workload)
 		}
 	}

@@ -1,7 +1,9 @@
-// Package retention works out which objects must stay at a site because a workload stays that has left its app.
+// Package retention works out which objects must stay at a site although they have left their app or manifest:
+// those whose deletion would take data along, and those that a workload needs which stays.
 //
 // A guard keeps a StatefulSet, but its pods start again only if their Secrets, ConfigMaps and account are still there.
-// The agent asks this package about live objects, and the hub's plan about manifests, so the plan says what happens.
+// The agent and a node's manifests ask this package about live objects, and the hub's plan about rendered ones, so the
+// plan says what happens.
 package retention
 
 import (
@@ -17,14 +19,17 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/takeover"
+	"github.com/atollhq/atoll/internal/contract/guarded"
+	"github.com/atollhq/atoll/internal/retention/podconfigs"
 )
+
+// Manifest is a Kubernetes object of any kind, as decoded JSON.
+type Manifest = map[string]any
 
 // Needed returns the objects of leaving that a workload among kept needs: by index in leaving, the workload's index in
 // kept. removed means that the whole app goes. Only then do NetworkPolicies stay, because in an app that goes on a
 // policy may select the new pods too.
-func Needed(kept, leaving []wire.Manifest, removed bool) map[int]int {
+func Needed(kept, leaving []Manifest, removed bool) map[int]int {
 	needed := map[int]int{}
 	for k := 0; k < len(kept) && len(needed) < len(leaving); k++ {
 		w, ok := workloadOf(kept[k])
@@ -49,14 +54,14 @@ func Needed(kept, leaving []wire.Manifest, removed bool) map[int]int {
 type workload struct {
 	namespace string
 	labels    labels.Set
-	names     map[wire.Object]bool
+	names     map[guarded.Object]bool
 	service   string // that governs a StatefulSet
 	// account is set once the pods' ServiceAccount is among the needed objects. The bindings of an account that the app
 	// still has are deleted, because a release that drops a binding means to revoke those rights.
 	account string
 }
 
-func workloadOf(o wire.Manifest) (w *workload, ok bool) {
+func workloadOf(o Manifest) (w *workload, ok bool) {
 	id, path := idOf(o), []string{"spec", "template"}
 	switch id.Group + "/" + id.Kind {
 	case "/Pod":
@@ -70,8 +75,8 @@ func workloadOf(o wire.Manifest) (w *workload, ok bool) {
 	if len(pod.Containers) == 0 {
 		return operandOf(o)
 	}
-	w = &workload{namespace: id.Namespace, labels: template.Labels, names: map[wire.Object]bool{}}
-	for _, config := range takeover.ConfigsOfPod(pod) {
+	w = &workload{namespace: id.Namespace, labels: template.Labels, names: map[guarded.Object]bool{}}
+	for _, config := range podconfigs.OfPod(pod) {
 		w.refer(config.Kind, config.Name)
 	}
 	w.referToPullSecrets(pod.ImagePullSecrets)
@@ -95,7 +100,7 @@ func workloadOf(o wire.Manifest) (w *workload, ok bool) {
 }
 
 func (w *workload) refer(kind, name string) {
-	w.names[wire.Object{Kind: kind, Namespace: w.namespace, Name: name}] = true
+	w.names[guarded.Object{Kind: kind, Namespace: w.namespace, Name: name}] = true
 }
 
 func (w *workload) referToPullSecrets(secrets []corev1.LocalObjectReference) {
@@ -106,11 +111,11 @@ func (w *workload) referToPullSecrets(secrets []corev1.LocalObjectReference) {
 
 func (w *workload) referToClass(group, kind string, name *string) {
 	if name != nil {
-		w.names[wire.Object{Group: group, Kind: kind, Namespace: noNamespace, Name: *name}] = true
+		w.names[guarded.Object{Group: group, Kind: kind, Namespace: noNamespace, Name: *name}] = true
 	}
 }
 
-func (w *workload) needs(o wire.Manifest, removed bool) bool {
+func (w *workload) needs(o Manifest, removed bool) bool {
 	id := idOf(o)
 	switch id.Group + "/" + id.Kind {
 	case "/Service": // the pods find each other through it; one with ports on the nodes would block its successor
@@ -131,7 +136,7 @@ func (w *workload) needs(o wire.Manifest, removed bool) bool {
 }
 
 // follow adds what a needed object refers to.
-func (w *workload) follow(o wire.Manifest) {
+func (w *workload) follow(o Manifest) {
 	switch id := idOf(o); id.Kind {
 	case "ServiceAccount":
 		w.account = id.Name
@@ -141,7 +146,7 @@ func (w *workload) follow(o wire.Manifest) {
 		if role.Kind == "ClusterRole" {
 			id.Namespace = noNamespace
 		}
-		w.names[wire.Object{Group: rbacv1.GroupName, Kind: role.Kind, Namespace: id.Namespace, Name: role.Name}] = true
+		w.names[guarded.Object{Group: rbacv1.GroupName, Kind: role.Kind, Namespace: id.Namespace, Name: role.Name}] = true
 	}
 }
 
@@ -149,10 +154,10 @@ func (w *workload) follow(o wire.Manifest) {
 // meant for the default namespace.
 const noNamespace = metav1.NamespaceDefault
 
-func idOf(manifest wire.Manifest) wire.Object {
+func idOf(manifest Manifest) guarded.Object {
 	o := unstructured.Unstructured{Object: manifest}
 	gvk := o.GroupVersionKind()
-	return wire.Object{Group: gvk.Group, Kind: gvk.Kind, Namespace: cmp.Or(o.GetNamespace(), noNamespace), Name: o.GetName()}
+	return guarded.Object{Group: gvk.Group, Kind: gvk.Kind, Namespace: cmp.Or(o.GetNamespace(), noNamespace), Name: o.GetName()}
 }
 
 // convert returns as much of a value as fits its Go type: a manifest may have a variable in place of a number.
