@@ -5,12 +5,20 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"regexp"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
 
 	"github.com/atollhq/atoll/internal/remedy"
 )
+
+// ErrLocked means that the bucket retains an object. Amazon S3 hides such an object behind a delete marker, but some
+// storage refuses the deletion.
+var ErrLocked = errors.New("the object is locked")
+
+// lockWords are how storage names a retention. There is no common error code, and some use AccessDenied.
+var lockWords = regexp.MustCompile(`(?i)object ?lock|\bWORM\b|retention ?policy`)
 
 // explain adds a remedy to an error of minio-go, and fs.ErrNotExist if the object is missing.
 func (b *Bucket) explain(err error) error {
@@ -38,6 +46,8 @@ func (b *Bucket) explain(err error) error {
 		return remedy.Wrap(err, "make the bucket, or name another one in %s", address)
 	case said.Code == minio.NoSuchKey:
 		return fmt.Errorf("%w: %w", fs.ErrNotExist, err)
+	case said.StatusCode/100 == 4 && lockWords.MatchString(said.Code+" "+said.Message):
+		return fmt.Errorf("%w: %w", ErrLocked, err)
 	case said.Code == "RequestTimeTooSkewed":
 		return remedy.Wrap(err, "set the clock of this machine: `date`")
 	case said.Code == "ExpiredToken", said.Code == "InvalidToken":

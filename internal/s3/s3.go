@@ -1,7 +1,7 @@
 // Package s3 reads and writes objects under a prefix of an S3 bucket, with minio-go.
 //
-// Put sends a Content-MD5, which Object Lock requires, and a signed SHA-256, and resumes large uploads. The only
-// credentials are those that the caller supplies: neither the environment nor a metadata service is consulted.
+// Every upload has a Content-MD5, which Object Lock requires. Put also signs a SHA-256, and resumes large uploads. The
+// only credentials are those that the caller supplies: neither the environment nor a metadata service is consulted.
 package s3
 
 import (
@@ -174,7 +174,7 @@ func (b *Bucket) Walk(ctx context.Context, prefix string, recursive bool, visit 
 	return ctx.Err() // a cancelled listing just ends, and must not pass for a complete one
 }
 
-// Delete removes an object. A missing object is no error.
+// Delete removes an object. A missing object is no error. Errors: ErrLocked.
 func (b *Bucket) Delete(ctx context.Context, name string) error {
 	err := b.explain(b.core.RemoveObject(ctx, b.bucket, b.prefix+name, minio.RemoveObjectOptions{}))
 	if errors.Is(err, fs.ErrNotExist) {

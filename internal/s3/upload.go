@@ -38,10 +38,11 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.ReaderAt, size
 	return b.explain(err)
 }
 
-// PutParallel stores an object over a fast link. Unlike Put it never adopts an unfinished upload, so several writers
-// may store the same name at once.
-func (b *Bucket) PutParallel(ctx context.Context, name string, content io.ReaderAt, size int64) error {
-	_, err := b.core.Client.PutObject(ctx, b.bucket, b.prefix+name, io.NewSectionReader(content, 0, size), size, minio.PutObjectOptions{})
+// PutAnew stores an object over a fast link. Unlike Put it never adopts an unfinished upload, so several writers
+// may store the same name at once. It buffers one part of a large object, of 16 MiB or more.
+func (b *Bucket) PutAnew(ctx context.Context, name string, content io.ReaderAt, size int64) error {
+	_, err := b.core.Client.PutObject(ctx, b.bucket, b.prefix+name, io.NewSectionReader(content, 0, size), size,
+		minio.PutObjectOptions{SendContentMd5: true})
 	return b.explain(err)
 }
 

@@ -71,6 +71,9 @@ func (p Purpose) explain(err error) error {
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	if errors.Is(err, ErrLocked) {
+		return fmt.Errorf("%s: %w", p.Title, err)
+	}
 	// Not wrapped: a broken response of the storage must not look like the end of an object.
 	return remedy.Wrap(fmt.Errorf("%s: %s", p.Title, err.Error()),
 		"%s", cmp.Or(remedy.Of(err), "check the storage that "+p.Flag+" names"))
@@ -82,7 +85,7 @@ func (b Bucket) Put(ctx context.Context, key string, file *os.File) error {
 	if err != nil {
 		return err
 	}
-	return b.explain(b.s3.PutParallel(ctx, key, file, info.Size()))
+	return b.explain(b.s3.PutAnew(ctx, key, file, info.Size()))
 }
 
 // Stat implements Store.

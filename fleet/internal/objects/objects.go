@@ -7,7 +7,12 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/atollhq/atoll/internal/s3"
 )
+
+// ErrLocked means that the storage retains an object for now.
+var ErrLocked = s3.ErrLocked
 
 // Store holds objects. An object appears whole or not at all, and is durable once Put returns. Open and Stat return
 // fs.ErrNotExist for a missing key. Callers validate keys.
@@ -18,7 +23,7 @@ type Store interface {
 	Stat(ctx context.Context, key string) (Info, error)
 	// Walk visits all objects below a directory, which ends in a slash, in any order.
 	Walk(ctx context.Context, dir string, visit func(Info) error) error
-	// Remove succeeds for a missing key.
+	// Remove succeeds for a missing key. Errors: ErrLocked.
 	Remove(ctx context.Context, key string) error
 }
 

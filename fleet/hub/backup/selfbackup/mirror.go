@@ -173,6 +173,7 @@ func (m *mirror) expire(ctx context.Context, site string, present, copies listin
 		return err
 	}
 	after := goneRecord{Gone: map[string]time.Time{}}
+	lockedManifest := false
 	for _, manifests := range []bool{true, false} { // so that an interruption leaves no manifest without its packs
 		for name := range copies {
 			if _, kept := present[name]; kept || isManifest(name) != manifests {
@@ -182,9 +183,11 @@ func (m *mirror) expire(ctx context.Context, site string, present, copies listin
 			if !known {
 				since = m.now
 			}
-			if since.After(m.oldest) {
+			if since.After(m.oldest) || (lockedManifest && !manifests) {
 				after.Gone[name] = since
-			} else if err := m.to.Remove(ctx, copiesDir+site+"/"+name); err != nil {
+			} else if err := m.to.Remove(ctx, copiesDir+site+"/"+name); errors.Is(err, objects.ErrLocked) {
+				after.Gone[name], lockedManifest = since, lockedManifest || manifests
+			} else if err != nil {
 				return err
 			}
 		}
@@ -193,7 +196,9 @@ func (m *mirror) expire(ctx context.Context, site string, present, copies listin
 	case maps.EqualFunc(before.Gone, after.Gone, time.Time.Equal):
 		return nil
 	case len(after.Gone) == 0:
-		return m.to.Remove(ctx, goneDir+site)
+		if err := m.to.Remove(ctx, goneDir+site); !errors.Is(err, objects.ErrLocked) {
+			return err
+		}
 	}
 	return m.to.save(ctx, goneDir+site, after)
 }

@@ -243,12 +243,15 @@ func (s *Service) archive(ctx context.Context, dest store, work string, hash io.
 
 func (s *Service) omitsImages() bool { return s.cfg.ImagesInBucket || s.cfg.skips(hubapi.OmitsImages) }
 
-// prune returns the archives that are left.
+// prune returns the archives that are left. Those that the destination has locked stay until a later call.
 func (s *Service) prune(ctx context.Context, dest store, kept []archive) ([]archive, error) {
+	var locked []archive
 	for ; len(kept) > s.cfg.Keep; kept = kept[1:] {
-		if err := dest.Remove(ctx, kept[0].key()); err != nil {
-			return kept, fmt.Errorf("delete an expired backup: %w", err)
+		if err := dest.Remove(ctx, kept[0].key()); errors.Is(err, objects.ErrLocked) {
+			locked = append(locked, kept[0])
+		} else if err != nil {
+			return append(locked, kept...), fmt.Errorf("delete an expired backup: %w", err)
 		}
 	}
-	return kept, nil
+	return append(locked, kept...), nil
 }
