@@ -20,10 +20,10 @@ func (v *variant) warnOfHelmsReading(o *object) {
 	if len(docs) == 0 {
 		return
 	}
-	// Helm sees a separator only after a line feed, and YAML has more line ends.
+	// YAML also ends a document at a line of three dots.
 	if len(rest) > 0 || slices.ContainsFunc(docs[1:], func(d repo.Document) bool { return len(d.Root.Content) > 0 }) {
 		v.warnings = append(v.warnings, o.finding(nil, "Helm ignores the text that follows this object",
-			"put a line with --- between objects, and end lines with LF or CRLF"))
+			"put a line with --- between objects"))
 	}
 	_, err := repo.Data(docs[0].Root)
 	if err == nil { // a duplicate key has its own warning

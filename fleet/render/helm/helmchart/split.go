@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -97,7 +98,14 @@ func installOrder(kind string) int {
 	return len(releaseutil.InstallOrder)
 }
 
+// hiddenSeparator is a document separator after one of YAML's rarer line ends. YAML allows none inside a string.
+var hiddenSeparator = regexp.MustCompile(`[\r\x{85}\x{2028}\x{2029}]---([\s\x{85}\x{2028}\x{2029}]|$)`)
+
 func documentsOf(text string) []string {
+	// Helm sees a separator only after a line feed, and would drop the documents that follow another line end.
+	for range 2 { // adjacent separators share a line end
+		text = hiddenSeparator.ReplaceAllString(text, "\n---$1")
+	}
 	parts := releaseutil.SplitManifests(text)
 	keys := slices.Collect(maps.Keys(parts)) // manifest-0, manifest-1, ...
 	slices.SortFunc(keys, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) })
