@@ -85,8 +85,9 @@ func newApp(s Streams) *cli.App {
 	app.OnUsageError = func(c *cli.Context, err error, _ bool) error { return cmdline.FlagError(c.Command, err) }
 	app.CommandNotFound = nil
 	app.Commands = []*cli.Command{
-		unlessRetired(s, config.Server, serverCommand(s)), unlessRetired(s, config.Agent, agentCommand(s)), nodeCommand(s),
-		spareCommand(s),
+		withData(s, config.Server, unlessRetired(s, config.Server, serverCommand(s))),
+		withData(s, config.Agent, unlessRetired(s, config.Agent, agentCommand(s))),
+		nodeCommand(s), spareCommand(s),
 		statusCommand(s), diagnoseCommand(s), holdCommand(s), resumeCommand(s), kubectlCommand(s), ctrCommand(),
 		tokenCommand(s), memberCommand(s), siteCommand(s), certificateCommand(s), configCommand(s), checkConfigCommand(s),
 		snapshot.Command(snapshot.Streams{Out: s.Out, Err: s.Err}, snapshot.Sockets{Datastore: node.DatastoreSocket, Status: node.StatusSocket}),

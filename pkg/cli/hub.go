@@ -23,6 +23,7 @@ import (
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/host/fstab"
 	"github.com/atollhq/atoll/pkg/kube/process"
 	"github.com/atollhq/atoll/pkg/version"
 )
@@ -57,6 +58,9 @@ func hubCommand(s Streams) *cli.Command {
 		Action: func(c *cli.Context) error {
 			if c.Args().Present() {
 				return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no command `hub %s`", c.Args().First()), "see `atoll hub --help`"))
+			}
+			if err := checkHubDisk(c.String("data-dir")); err != nil {
+				return err
 			}
 			level := slog.LevelInfo
 			if c.Bool("debug") {
@@ -117,6 +121,22 @@ func hubCommand(s Streams) *cli.Command {
 			return nil
 		},
 	}
+}
+
+// checkHubDisk keeps a hub whose disk is not mounted from making a new CA on the disk beneath.
+func checkHubDisk(dataDir string) error {
+	if entries, _ := os.ReadDir(dataDir); len(entries) > 0 { // the start reports a directory that cannot be read
+		return nil
+	}
+	mounts, err := fstab.Read()
+	if err != nil {
+		return err
+	}
+	if point := mounts.Missing(dataDir); point != "" {
+		return remedy.Wrap(fmt.Errorf("%s is not mounted, and the hub's data directory %s belongs there", point, dataDir),
+			"run `sudo mount %s`; to start a new hub without that disk, remove its entry from /etc/fstab", point)
+	}
+	return nil
 }
 
 const renderName = "render"

@@ -26,7 +26,7 @@ import (
 )
 
 func nodeCommand(s Streams) *cli.Command {
-	return &cli.Command{Name: "node", Usage: "retire a server or an agent", Subcommands: []*cli.Command{{
+	return &cli.Command{Name: "node", Usage: "retire a node, or start it afresh", Subcommands: []*cli.Command{{
 		Name:      "retire",
 		Usage:     "move a node's pods away, remove the node from its site for good, and destroy its keys",
 		ArgsUsage: "[NAME]",
@@ -57,7 +57,7 @@ func nodeCommand(s Streams) *cli.Command {
 			}
 			return retireFromSite(ctx, c, s)
 		},
-	}}}
+	}, startAfreshCommand(s)}}
 }
 
 func retireFromSite(ctx context.Context, c *cli.Context, s Streams) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/members"
+	"github.com/atollhq/atoll/pkg/node/datadir"
 	"github.com/atollhq/atoll/pkg/node/kubeargs"
 	"github.com/atollhq/atoll/pkg/node/registration"
 	"github.com/atollhq/atoll/pkg/security/diskpeers"
@@ -31,6 +32,9 @@ func (n *Node) readiness(g *run.Group, began time.Time, box string) run.Componen
 			return nil
 		}
 		n.name.Save(n.paths, n.log)
+		if err := datadir.At(n.cfg.DataDir).Remember(); err != nil {
+			n.log.Warn("this node may not notice a missing data directory", "err", err)
+		}
 		n.log.Info("node is ready", "node", n.cfg.NodeName, "address", n.addr, "after", time.Since(began).Round(time.Millisecond))
 		ready()
 		// Only now does the init system call the service started. Without one this does nothing.

@@ -22,7 +22,7 @@ var leaves = []string{
 	"pkg/config",
 	"pkg/datastore/ranking",
 	"pkg/failover/fitness", "pkg/failover/fitness/unfit", "pkg/failover/podfreezer",
-	"pkg/host/daemon", "pkg/host/diskqueue",
+	"pkg/host/daemon", "pkg/host/diskqueue", "pkg/host/fstab",
 	"pkg/images/registries",
 	"pkg/network/lantcp", "pkg/network/nftable", "pkg/network/peers", "pkg/network/peers/peercert", "pkg/network/podprobe",
 	"pkg/network/ports", "pkg/network/resolvconf",

@@ -45,6 +45,3 @@ func Resign(old []byte, change func(*Header), signer ed25519.PrivateKey) ([]byte
 func ReadArchive(data []byte, h Header, dir string) error {
 	return readArchive(bytes.NewReader(data), h, dir)
 }
-
-// Unmounted is unmounted.
-func Unmounted(dir, table, now string) string { return unmounted(dir, table, now) }

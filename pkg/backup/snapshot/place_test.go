@@ -167,20 +167,6 @@ func TestShareThatIsNotMounted(t *testing.T) {
 	if _, err := os.Stat(share.Dir); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the folder was made: %v", err)
 	}
-	const table = "# comment\nUUID=1 / ext4 defaults 0 1\nnas:/a /mnt/nas nfs nofail 0 0\nUUID=2 none swap sw 0 0\nnas:/b /mnt/my\\040share/ nfs nofail 0 0\n"
-	const root = "/dev/vda1 / ext4 rw 0 0\n"
-	for _, row := range []struct{ dir, now, want string }{
-		{"/mnt/nas", root, "/mnt/nas"},
-		{"/mnt/nas/shop", root, "/mnt/nas"},
-		{"/mnt/nas/shop", root + "nas:/a /mnt/nas nfs4 rw 0 0\n", ""},
-		{"/mnt/nasty", root, ""},
-		{"/mnt/my share", root, "/mnt/my share"},
-		{"/srv", root, ""},
-	} {
-		if got := snapshot.Unmounted(row.dir, table, row.now); got != row.want {
-			t.Errorf("%s: %q is missing, want %q", row.dir, got, row.want)
-		}
-	}
 }
 
 // Who signed what is in a bucket is known without fetching it.

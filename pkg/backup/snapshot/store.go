@@ -15,6 +15,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/atomicfile"
 	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/pkg/host/fstab"
 )
 
 // Store is a place that keeps snapshots: a folder, another server of the site, a bucket.
@@ -139,35 +140,14 @@ func (f Folder) mounted() error {
 	if _, err := os.Stat(f.Dir); err != nil {
 		return remedy.Wrap(err, "mount what belongs there, or make the directory")
 	}
-	table, _ := os.ReadFile("/etc/fstab") // a machine without one has no share that comes back by itself
-	now, err := os.ReadFile("/proc/self/mounts")
+	mounts, err := fstab.Read()
 	if err != nil {
 		return err
 	}
-	if point := unmounted(f.Dir, string(table), string(now)); point != "" {
+	if point := mounts.Missing(f.Dir); point != "" {
 		return remedy.Wrap(fmt.Errorf("%s is not mounted, and %s would be on this machine's own disk", point, f.Dir), "mount it: `mount %s`", point)
 	}
 	return nil
-}
-
-// unmounted is the place of the file system in table that should hold a folder and is not among those that are mounted now; empty when all is well. Both
-// texts are in the form of fstab(5).
-func unmounted(dir, table, now string) string {
-	points := func(text string) (out []string) {
-		for line := range strings.Lines(text) {
-			if f := strings.Fields(line); len(f) > 1 && !strings.HasPrefix(f[0], "#") && strings.HasPrefix(f[1], "/") {
-				out = append(out, strings.ReplaceAll(filepath.Clean(f[1]), `\040`, " "))
-			}
-		}
-		return out
-	}
-	there := points(now)
-	for _, point := range points(table) {
-		if rel, err := filepath.Rel(point, dir); err == nil && filepath.IsLocal(rel) && point != "/" && !slices.Contains(there, point) {
-			return point
-		}
-	}
-	return ""
 }
 
 // SignerOf tells who says to have signed a snapshot.

@@ -78,6 +78,7 @@ func rebuilt() []Entry {
 			"server/etc/admission.yaml server/etc/audit-policy.yaml /etc/protocols", "Generated configuration. atoll writes `/etc/protocols` only if the host has none", settings),
 		entry("agent/etc/node-name agent/etc/address agent/etc/interface agent/cred/last-known-time server/quorum-contact.json",
 			"The node's last name, address, interface, time and contact with a quorum", "The machine as it is now"),
+		entry("/etc/atoll/last-data-dir", "Where the node last had its data, so that it [waits for a missing disk](../site/storage.md#when-the-data-is-missing)", settings),
 		entry("server/box/boxes.json agent/etc/boxes.json", "Where the servers were last seen", "Discovery"),
 		entry("agent/wireguard.key server/cred/disk-id", "The node's key for [WireGuard](../site/networking.md#encrypt-pod-traffic), and the name of its disk", "Generated anew"),
 		entry("server/hub", "The site's identity at the hub, and its releases", "The datastore and the hub"),
