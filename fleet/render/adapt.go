@@ -23,6 +23,7 @@ import (
 // build runs a variant's engine, then the patches of app.yaml. It may be called again.
 func (w *work) build(ctx context.Context, v *variant) {
 	v.objects, v.hooks, v.warnings, v.objections, v.helm = nil, nil, nil, nil, helmResult{apis: v.helm.apis}
+	v.hazards = nil
 	v.findings = w.renderer.progress.skipped(v, w.renderer.Accepted)
 	if len(v.findings) > 0 {
 		return

@@ -78,7 +78,7 @@ func (view commitView) ofVariant(v *variant) *check.Variant {
 }
 
 func (o *object) view() *check.Object {
-	return &check.Object{Data: o.data, File: o.file, Unchecked: o.unchecked, Locate: o.finding}
+	return &check.Object{Data: o.data, File: o.file, Unchecked: o.unchecked, Locate: o.finding, RefuseIfNew: o.refuseIfNew}
 }
 
 func (c *comparison) view() *check.Step {

@@ -102,8 +102,8 @@ func (w *work) scanVariant(v *variant) {
 		if v.allowsClearText(o) {
 			continue
 		}
-		w.warnOfPlaceholders(o)
 		allow := fmt.Sprintf("; if it is no secret, add %s to %s", allowEntry("clearText", o.allowKey()), v.app.File)
+		checkPlaceholders(o, allow)
 		for _, e := range exposures(o) {
 			switch {
 			case v.app.Engine == repo.Helm:
@@ -120,7 +120,7 @@ func (w *work) scanVariant(v *variant) {
 }
 
 // scanChartExposure traces a chart's Secret back to the user's values. What the chart makes of its own is not the user's to
-// encrypt; a default password gets a warning.
+// encrypt; a default password is a hazard.
 func (w *work) scanChartExposure(v *variant, o *object, e exposure, allow string) {
 	isSecret := func(at []string, value string) bool {
 		key := ""
@@ -147,8 +147,10 @@ func (w *work) scanChartExposure(v *variant, o *object, e exposure, allow string
 	}
 	eachText(valuesLayer{json: v.helm.defaults}.tree(), nil, func(at []string, value string) {
 		if !found && value == e.value && isSecret(at, value) {
-			w.warn(fmt.Sprintf("%s: %s has the chart's default for %s, the same on every site: set it in an encrypted values file",
-				v.app.File, o.id(), strings.Join(at, ".")))
+			o.refuseIfNew(repo.Finding{
+				File: v.app.File, Text: fmt.Sprintf("%s has the chart's default for %s, which everybody can look up", o.id(), strings.Join(at, ".")),
+				Try: "set it in an encrypted values file" + allow,
+			}, e.at)
 		}
 	})
 }

@@ -94,12 +94,12 @@ func secretVariableRemedy(file string) string {
 // placeholderOnly matches a ${NAME} that is no variable of the app, after protectText has escaped it.
 var placeholderOnly = regexp.MustCompile(`^\$(\$\{\w+\})$`)
 
-// warnOfPlaceholders finds the passwords that another tool was to fill in.
-func (w *work) warnOfPlaceholders(o *object) {
+// checkPlaceholders finds the passwords that another tool was to fill in.
+func checkPlaceholders(o *object, allow string) {
 	for _, e := range secretPlaces(o) {
 		if m := placeholderOnly.FindStringSubmatch(e.value); m != nil {
-			w.warnOf(o.finding(e.at, fmt.Sprintf("%s would be the text %s, because the app declares no such variable", e.name, m[1]),
-				"take the value from an encrypted Secret"))
+			o.refuseIfNew(o.finding(e.at, fmt.Sprintf("%s would be the text %s, because the app declares no such variable", e.name, m[1]),
+				"take the value from an encrypted Secret"+allow), e.at)
 		}
 	}
 }

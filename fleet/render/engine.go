@@ -27,6 +27,7 @@ type variant struct {
 	warnings      []repo.Finding
 	findings      repo.Findings // of its last build
 	objections    repo.Findings // of that build; unlike findings, these leave a released commit renderable
+	hazards       repo.Findings // in its files, whose earlier state is not known; these refuse only a new app
 	missing       string        // why it could not be built
 	made          []byte        // the bundle that it was before; nil when it is built now
 	madeVariables []string      // of that bundle

@@ -80,6 +80,9 @@ func (r *Renderer) buildKustomize(ctx context.Context, fleet *repo.Fleet, v *var
 	for _, f := range scan.Warnings {
 		v.warnings = append(v.warnings, withoutRootAlias(f))
 	}
+	for _, f := range scan.Ignored {
+		v.hazards = append(v.hazards, withoutRootAlias(f))
+	}
 	files, target := scan.Files, scan.Dir
 	built, err := r.kustomize(ctx, files, target)
 	if err != nil {

@@ -37,6 +37,8 @@ type object struct {
 
 	opened  bool // what sops has encrypted in it could be read
 	secrets []secrets.Value
+
+	hazards []hazard
 }
 
 // source is a file as lines.

@@ -9,8 +9,8 @@ import (
 )
 
 // checkOctals finds numbers such as 010, which YAML reads as 8. SiteSettings and the kinds of devices have no field
-// in which octal makes sense. Other kinds get a warning, except for file modes, because kubectl accepts the same
-// manifest.
+// in which octal makes sense. In other kinds any but a file mode is a hazard, or gets a warning if the file may be a
+// third party's.
 func (w *work) checkOctals(o *object) {
 	if o.kind() == "CustomResourceDefinition" {
 		return
@@ -26,10 +26,14 @@ func (w *work) checkOctals(o *object) {
 		if o.node == nil {
 			f.Line = 0 // of the template's output
 		}
-		if own {
+		switch {
+		case own:
 			w.add(f)
-		} else if !strings.HasSuffix(strings.ToLower(f.Key), "mode") {
+		case strings.HasSuffix(strings.ToLower(f.Key), "mode"):
+		case o.node == nil || o.fetched:
 			w.warnOf(f)
+		default:
+			o.refuseIfNew(f, strings.FieldsFunc(f.Key, func(r rune) bool { return strings.ContainsRune(".[]", r) }))
 		}
 	}
 }

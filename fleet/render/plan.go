@@ -360,6 +360,7 @@ func (r *Result) Index() Index {
 		}
 		return nil, fmt.Errorf("no bundle %s", d.Short())
 	}}
+	i.Known = len(r.Sites) > 0 // without a site there are no bundles
 	for name, apps := range r.Sites {
 		i.Sites[name], i.Values[name] = map[string]wire.Digest{}, map[string]map[string]any{}
 		for _, a := range apps {

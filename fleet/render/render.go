@@ -64,6 +64,8 @@ type Index struct {
 	Bundle   func(wire.Digest) ([]byte, error)
 	// Running says what a site runs of an app, for the check of updates. Nil: every site runs what Sites has.
 	Running func(site, app string) Running
+	// Known means that an object which Sites lacks is new. Without it, a hazard is only a warning.
+	Known bool
 
 	unplanned bool // the caller needs only the warnings of the plan
 }
@@ -208,6 +210,9 @@ func (w *work) render(ctx context.Context, sites []Site, previous Index) (*Resul
 		w.scanVariables()
 	}
 	w.check(check.Repository)
+	if !r.Accepted {
+		w.judgeHazards()
+	}
 	if len(w.findings) > 0 {
 		return nil, w.findings.Sorted()
 	}

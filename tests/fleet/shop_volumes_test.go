@@ -21,7 +21,7 @@ import (
 // volumeAppPod takes the registry, the claim and further fields of the container. The image has no shell.
 const volumeAppPod = `terminationGracePeriodSeconds: 1,
         containers: [{name: main, image: "%s/shop/hello:1", %[3]s
-          volumeMounts: [{name: data, mountPath: /data}, {name: shell, mountPath: /busybox}]}],
+          volumeMounts: [{name: data, mountPath: /data}, {name: shell, mountPath: /busybox, readOnly: true}]}],
         volumes: [{name: data, persistentVolumeClaim: {claimName: %[2]s}}, {name: shell, hostPath: {path: /lab/bin/busybox}}]`
 
 const volumeAppManifests = `apiVersion: v1

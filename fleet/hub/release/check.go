@@ -177,7 +177,7 @@ func (p *Publisher) currentSites(ctx context.Context) (targets []render.Site, in
 	if index.Sites, index.ValuesAt, err = p.cfg.Sites.AssignedApps(ctx); err != nil {
 		return nil, index, err
 	}
-	index.Bundle = p.cfg.Blobs.Read
+	index.Bundle, index.Known = p.cfg.Blobs.Read, true
 	index.Running, err = p.running(ctx)
 	return targets, index, err
 }

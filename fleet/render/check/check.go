@@ -43,7 +43,7 @@ var commitChecks = []struct {
 var objectChecks = []objectCheck{
 	onlyWarns((*Commit).warnOfCoreDNS),
 	onlyWarns((*Commit).warnOfSubnets),
-	onlyWarns((*Commit).warnOfTradeChecks),
+	onlyWarns((*Commit).checkTradeChecks),
 	(*Commit).settingsProblems,
 	(*Commit).serviceProblems,
 	(*Commit).deviceProblems,
@@ -70,7 +70,7 @@ func lineupChecks(c *Commit) []lineupCheck {
 		{run: newPodSecurity(c).check},
 		{run: c.warnOfIngresses},
 		{run: c.warnOfLocalData},
-		{run: c.warnOfAsynchronousPostgres},
+		{run: c.checkAsynchronousPostgres},
 	}
 }
 

@@ -83,6 +83,9 @@ type Object struct {
 	Unchecked bool
 	// Locate returns a finding with the file and line in which a path of the object was written.
 	Locate func(at []string, text, try string) repo.Finding
+	// RefuseIfNew refuses a commit that adds the object or changes one of the parts, and warns the author of any other.
+	// Without parts the whole object counts, which suits no workload. It is for the stages before Plan.
+	RefuseIfNew func(f repo.Finding, parts ...[]string)
 }
 
 // sitesOrFirst lets a check find mistakes before the first site has enrolled.

@@ -35,9 +35,10 @@ func (c *Commit) warnOfLocalData(s *Site, objects []placed) {
 			continue
 		}
 		if path := unpinnedHostData(o.Data); path != "" {
-			c.warnOf(o.NamedFinding(nil,
+			o.RefuseIfNew(o.NamedFinding(nil,
 				fmt.Sprintf("writes to the node's %s and may run on any node: on another node it starts without those files", path),
-				fmt.Sprintf("use a claim with storageClassName: %s, or annotate the %s with `%s: accepted`", volumeapi.ClassName, o.kind(), localDataMarker)))
+				fmt.Sprintf("use a claim with storageClassName: %s, or annotate the %s with `%s: accepted`", volumeapi.ClassName, o.kind(), localDataMarker)),
+				hostDataParts()...)
 		}
 		claims := slices.Concat(manifest.Claims(o.Data), mountedClaims(o, objects))
 		i := slices.IndexFunc(claims, isLocal)
@@ -68,6 +69,15 @@ func mountedClaims(workload placed, objects []placed) (claims []wire.Manifest) {
 
 // systemPath matches the host paths that hold a node's devices, sockets, settings and logs, and not an app's data.
 var systemPath = regexp.MustCompile(`^/((dev|proc|sys|run|tmp|etc|lib|var/(run|log|lib/kubelet))(/|$)|$)`)
+
+// hostDataParts leave out the containers, so that a workload which sites have can still get a new image.
+func hostDataParts() [][]string {
+	parts := [][]string{{"metadata", "annotations", localDataMarker}}
+	for _, field := range []string{"volumes", "nodeName", "nodeSelector", "affinity"} {
+		parts = append(parts, []string{"spec", "template", "spec", field})
+	}
+	return parts
+}
 
 // unpinnedHostData returns a host path that a workload mounts writable, unless the workload chooses its node.
 func unpinnedHostData(workload wire.Manifest) string {

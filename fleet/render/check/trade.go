@@ -16,8 +16,8 @@ import (
 
 var credentialHeader = regexp.MustCompile(`(?i)(^|-)(authorization|api-?key|token|secret|password)$`)
 
-// warnOfTradeChecks finds valid checks that expose a credential, or that would fail at a site that can trade.
-func (c *Commit) warnOfTradeChecks(o *Object, filled wire.Manifest, g Guesses) {
+// checkTradeChecks finds valid checks that expose a credential, or that would fail at a site that can trade.
+func (c *Commit) checkTradeChecks(o *Object, filled wire.Manifest, g Guesses) {
 	var trade settings.Trade
 	if !o.is(settings.Group, settings.Kind) || dryrun.At(o.Data, []string{"spec", "trade"}) == nil ||
 		!manifest.Convert(dryrun.At(filled, []string{"spec", "trade"}), &trade) {
@@ -32,8 +32,8 @@ func (c *Commit) warnOfTradeChecks(o *Object, filled wire.Manifest, g Guesses) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(check.Headers)) {
 			if credentialHeader.MatchString(name) && o.annotation(manifest.ClearTextAnnotation) != "allowed" {
-				c.warnOf(o.Locate(at("headers", name), fmt.Sprintf("the header %s looks like a secret in clear text", name),
-					"move the header to an encrypted Secret in kube-system, and name that Secret in headersFrom"))
+				o.RefuseIfNew(o.Locate(at("headers", name), fmt.Sprintf("the header %s looks like a secret in clear text", name),
+					"move the header to an encrypted Secret in kube-system, and name that Secret in headersFrom"), at("headers", name))
 			}
 		}
 	}

@@ -65,6 +65,8 @@ type Prepared struct {
 	Written fs.FS
 	// Objections refuse a new commit, although kustomize can build it.
 	Objections, Warnings repo.Findings
+	// Ignored is the text of the authors' own files that kustomize skips without a word.
+	Ignored repo.Findings
 }
 
 // Prepare checks the kustomizations that in.Dir builds on, and makes all their references local.
@@ -75,7 +77,7 @@ func Prepare(ctx context.Context, in Input) (*Prepared, repo.Findings) {
 	}
 	p.written = layerfs.New(p.files)
 	p.directory(ctx, in.Dir, in.NamedAt)
-	return &Prepared{p.files, in.Dir, p.named, p.patches, &p.encrypted, p.written, p.objections, p.warnings}, p.findings
+	return &Prepared{p.files, in.Dir, p.named, p.patches, &p.encrypted, p.written, p.objections, p.warnings, p.ignored}, p.findings
 }
 
 type preparer struct {
@@ -90,6 +92,7 @@ type preparer struct {
 	findings       repo.Findings
 	objections     repo.Findings
 	warnings       repo.Findings
+	ignored        repo.Findings
 }
 
 // document is the kustomization that is being prepared.
@@ -183,7 +186,7 @@ func (p *preparer) kustomization(ctx context.Context, d *document) {
 		if i == 0 {
 			d.root = doc.Root
 		} else if len(doc.Root.Content) > 0 {
-			p.warnings = append(p.warnings, repo.Finding{File: d.file, Line: doc.Root.Line,
+			p.noteIgnored(repo.Finding{File: d.file, Line: doc.Root.Line,
 				Text: "kustomize reads only the first document of a kustomization", Try: "move these keys above the ---"})
 		}
 	}

@@ -76,7 +76,7 @@ var shellSyntax = regexp.MustCompile(`^\s*[^#=\s]+=(".*"|'.*'|.*\s#.*|.*\s)$`)
 func (p *preparer) warnOfEnvLines(file string, text []byte) {
 	lines := bytes.Split(text, []byte("\n"))
 	if i := slices.IndexFunc(lines, func(line []byte) bool { return len(line) >= bufio.MaxScanTokenSize }); i >= 0 {
-		p.warnings = append(p.warnings, repo.Finding{File: file, Line: i + 1,
+		p.noteIgnored(repo.Finding{File: file, Line: i + 1,
 			Text: "kustomize ignores a line of 64 KiB or more, and all lines below",
 			Try:  "move the value into a file of its own, and list that under the generator's files"})
 	}
@@ -84,6 +84,15 @@ func (p *preparer) warnOfEnvLines(file string, text []byte) {
 		p.warnings = append(p.warnings, repo.Finding{File: file, Line: i + 1,
 			Text: "kustomize takes quotes, a comment and trailing spaces for part of the value",
 			Try:  "remove them from this line and any below, unless they belong to the value"})
+	}
+}
+
+// noteIgnored only warns of a fetched file, which the author cannot correct.
+func (p *preparer) noteIgnored(f repo.Finding) {
+	if strings.Contains(f.File, fetch.MountDir) {
+		p.warnings = append(p.warnings, f)
+	} else {
+		p.ignored = append(p.ignored, f)
 	}
 }
 
