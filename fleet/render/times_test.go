@@ -34,18 +34,16 @@ func TestFixedTimeZonesGetAWarning(t *testing.T) {
 	}
 }
 
-func TestACronJobWithoutATimeZone(t *testing.T) {
-	for _, row := range [][3]string{
-		{"schedule: '0 3 * * *'", "America/Chicago", "timeZone: ${timezone}"},
-		{"schedule: '@daily'", "America/Chicago", "timeZone: ${timezone}"},
-		{"schedule: '0 3 * * *', timeZone: '${timezone}'", "America/Chicago", "!warning"},
-		{"schedule: '0 3 * * *', timeZone: UTC", "America/Chicago", "!warning"},
-		{"schedule: '*/5 * * * *'", "America/Chicago", "!warning"},
-		{"schedule: '0 3 * * *'", "UTC", "!warning"},
-	} {
-		job := `{apiVersion: batch/v1, kind: CronJob, metadata: {name: close}, spec: {` + row[0] + `,
+func TestASiteIsToldItsZoneForACronJobWithoutOne(t *testing.T) {
+	for spec, want := range map[string]any{"schedule: '0 3 * * *'": "America/Chicago", "schedule: '0 3 * * *', timeZone: UTC": nil} {
+		job := `{apiVersion: batch/v1, kind: CronJob, metadata: {name: close}, spec: {` + spec + `,
   jobTemplate: {spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: "c:1"}]}}}}}}`
-		files := rawRepo("", job, "sites/s.yaml", "site: a\n---\nsite: oslo\ntimeZone: "+row[1])
-		expect(t, outcome(t, &render.Renderer{}, files, render.Index{}), "accepted", row[2])
+		result, findings := load(repoOf("a/app.yaml", "", "a/m.yaml", job), []render.Site{{Name: "s", TimeZone: "America/Chicago"}}, render.Index{})
+		if len(findings) > 0 {
+			t.Fatal(findings)
+		}
+		if got := result.Sites["s"][0].Variables["timezone"]; got != want || len(result.Plan.Warnings) > 0 {
+			t.Errorf("%s: the zone is %v, with the warnings %q", spec, got, result.Plan.Warnings)
+		}
 	}
 }

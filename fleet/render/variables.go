@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/timezone"
 	"github.com/atollhq/atoll/fleet/render/fetch"
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/render/substitute"
@@ -108,6 +109,9 @@ func (w *work) builtins(v *variant) map[string]bool {
 			used[name] = slices.Contains(v.madeVariables, name)
 		}
 		return used
+	}
+	if slices.ContainsFunc(v.objects, func(o *object) bool { return timezone.Missing(o.data) }) {
+		used[repo.VariableTimeZone] = true // the site completes the schedule
 	}
 	for _, o := range v.all() {
 		if wire.Untouched(o.data) {

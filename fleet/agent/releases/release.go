@@ -30,6 +30,13 @@ type Input struct {
 	Hidden []secrets.Value
 }
 
+// TimeZone returns the site's zone, or "" if the bundle does not ask for it.
+func (in *Input) TimeZone() string {
+	values, _ := wire.Resolve(in.Bundle.Variables, in.App.Variables) // Of has reported any error
+	zone, _ := values["timezone"].(string)
+	return zone
+}
+
 // Release is a bundle as this site applies it: rendered, with variables and secrets in place.
 type Release struct {
 	Objects []wire.Manifest `json:"objects,omitempty"`

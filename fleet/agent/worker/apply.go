@@ -114,6 +114,11 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 	if err != nil {
 		return err
 	}
+	unnoted, err := apply.SetTimeZones(ctx, s.c, objects, in.TimeZone())
+	if err != nil {
+		return err
+	}
+	remarks = append(remarks, unnoted...)
 	for _, o := range objects {
 		sources[cluster.RefOf(o).Same()] = o.DeepCopy()
 	}

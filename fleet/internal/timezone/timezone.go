@@ -1,4 +1,5 @@
-// Package timezone recognises valid names of time zones that rarely mean what their author thinks.
+// Package timezone gives schedules a site's time zone, and recognises valid names of zones that rarely mean what their
+// author thinks.
 package timezone
 
 import (

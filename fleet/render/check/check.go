@@ -65,7 +65,6 @@ func lineupChecks(c *Commit) []lineupCheck {
 	return []lineupCheck{
 		{run: c.warnOfProfile, atAdopted: true},
 		{run: c.warnOfAllReplicas, atAdopted: true},
-		{run: c.warnOfCronTimes, atAdopted: true},
 		{run: c.warnOfFSGroups, atAdopted: true},
 		{run: newPodSecurity(c).check},
 		{run: c.warnOfIngresses},

@@ -62,7 +62,7 @@ func (c *Commit) checkEachSite() {
 		for _, run := range ofSite {
 			run(s)
 		}
-		key := fmt.Sprint(s.Lineup, s.Nodes == 1, s.Adopted, s.hasLocalTime())
+		key := fmt.Sprint(s.Lineup, s.Nodes == 1, s.Adopted)
 		if checked[key] {
 			continue
 		}
