@@ -43,6 +43,20 @@ func (s *shop) chart(template, values string) (wire.Bundle, []byte) {
 	return *b, data
 }
 
+func TestTakeoverKeepsAGeneratedPassword(t *testing.T) {
+	s := openShop(t, 1)
+	const template = "  password: {{ randAlphaNum 20 | quote }}\n  token: {{ .Values.token }}\n"
+	s.create(s.manifest(`{apiVersion: v1, kind: Namespace, metadata: {name: NS}}`))
+	s.create(s.manifest(`{apiVersion: v1, kind: Secret, metadata: {name: db, namespace: NS}, stringData: {password: from-helm}}`))
+	for _, token := range []string{"first", "second"} {
+		b, _ := s.chart(template, "token: "+token)
+		s.applied(s.release(b))
+		if data := s.secret(s.name, "db").Data; string(data["password"]) != "from-helm" || string(data["token"]) != token {
+			t.Fatalf("after the %s release: %q", token, data)
+		}
+	}
+}
+
 func TestSiteRendersAChart(t *testing.T) {
 	s := openShop(t, 2)
 	const token = "to$${ken}-${lanes}"

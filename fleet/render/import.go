@@ -3,7 +3,6 @@ package render
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"maps"
@@ -14,7 +13,6 @@ import (
 	"sigs.k8s.io/kustomize/api/types"
 
 	"github.com/atollhq/atoll/fleet/render/fetch"
-	"github.com/atollhq/atoll/fleet/render/helm/helmchart"
 	"github.com/atollhq/atoll/fleet/render/importer"
 	"github.com/atollhq/atoll/fleet/render/layerfs"
 	"github.com/atollhq/atoll/fleet/render/lockfile"
@@ -154,7 +152,7 @@ func (t *importTools) check(ctx context.Context, files fs.FS) (out importer.Outc
 	})
 	out.Findings, out.Apps = slices.Concat(findings, unpinned, more).Sorted(), map[string]importer.Rendered{}
 	for _, app := range fleet.Apps {
-		if rendered, built := w.renderedForImport(ctx, app); built {
+		if rendered, built := w.renderedForImport(app); built {
 			out.Apps[app.Name] = rendered
 		}
 	}
@@ -175,7 +173,7 @@ func (t *importTools) pin(ctx context.Context, fleet *repo.Fleet, pins *fetch.Se
 	return findings
 }
 
-func (w *work) renderedForImport(ctx context.Context, app *repo.App) (out importer.Rendered, built bool) {
+func (w *work) renderedForImport(app *repo.App) (out importer.Rendered, built bool) {
 	unknown := map[string]bool{}
 	for _, v := range w.variants {
 		if v.app != app {
@@ -196,12 +194,8 @@ func (w *work) renderedForImport(ctx context.Context, app *repo.App) (out import
 		for _, f := range orderFindings(v) {
 			out.Order = append(out.Order, f.Text+"; "+f.Try)
 		}
-		if v.helm.siteOnly {
-			out.Replaced = append(out.Replaced, replacedAtTakeover(ctx, v)...)
-		}
 	}
-	slices.Sort(out.Replaced)
-	out.Unknown, out.Replaced = slices.Sorted(maps.Keys(unknown)), slices.Compact(out.Replaced)
+	out.Unknown = slices.Sorted(maps.Keys(unknown))
 	out.At = func(site string) (objects []importer.Tree) {
 		i, _ := slices.BinarySearchFunc(w.sites, site, func(s *place, name string) int { return strings.Compare(s.name, name) })
 		for _, a := range w.sites[i].apps {
@@ -224,15 +218,4 @@ func (w *work) isForeignGroup(group string) bool {
 		}
 	}
 	return strings.Contains(group, ".")
-}
-
-func replacedAtTakeover(ctx context.Context, v *variant) []string {
-	chart := v.helm.chart
-	chart.Values, _ = withPlaceholders(v.helm.values, true)
-	var running []json.RawMessage
-	for _, o := range v.all() {
-		text, _ := json.Marshal(o.data) // it holds JSON's types only
-		running = append(running, text)
-	}
-	return helmchart.Replaced(ctx, &chart, running)
 }

@@ -211,7 +211,7 @@ func TestImport(t *testing.T) {
 			"app.yaml": argoApp("db", "source: {"+ownRepository+", path: db}"), "db/Chart.yaml": tillChart,
 			"db/templates/s.yaml": `{{ $old := lookup "v1" "Secret" .Release.Namespace "db" }}` + "\napiVersion: v1\nkind: Secret\nmetadata: {name: db}\ndata:\n" +
 				"  kept: {{ if $old }}{{ $old.data.kept }}{{ else }}{{ randAlpha 8 | b64enc }}{{ end }}\n  lost: {{ randAlpha 8 | b64enc }}\n",
-		}, written: "generates Secret/db/data/lost;|!Secret/db/data/kept", at: texts{"main": "Secret"}},
+		}, written: "!Secret/db/data", at: texts{"main": "Secret"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			i := newImporting(t, origin, c.old)

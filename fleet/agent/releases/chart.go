@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/cluster"
 	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/render/helm/helmchart"
 	"github.com/atollhq/atoll/fleet/render/patch"
 	"github.com/atollhq/atoll/fleet/render/podenv"
@@ -57,6 +58,13 @@ func RenderChart(ctx context.Context, c *cluster.Cluster, in *Input, l *records.
 		Upgrade: l.Action != records.ActionInstall, Revision: l.Revision, Now: time.Now(), Record: record,
 		Lookup: func(apiVersion, kind, namespace, name string) (wire.Manifest, error) {
 			return lookup(ctx, c, schema.FromAPIVersionAndKind(apiVersion, kind), namespace, name)
+		},
+		Foreign: func(kind, namespace, name string) (wire.Manifest, error) {
+			live, err := c.Get(ctx, schema.GroupVersionKind{Version: "v1", Kind: kind}, c.Guest.Namespace(namespace), name)
+			if err != nil || live == nil || live.GetLabels()[takeover.LabelApp] != "" {
+				return nil, err
+			}
+			return live.Object, nil
 		},
 	})
 	if err != nil {

@@ -79,7 +79,7 @@ func appNotes(app hubapi.AdoptedApp) (notes []string) {
 		notes = append(notes, "the chart's upgrade hooks run, not its install hooks")
 	}
 	if app.RenderedAtSite {
-		notes = append(notes, "the site renders this chart: a password that the chart generates is replaced unless the chart looks it up")
+		notes = append(notes, "the site renders this chart, and keeps the passwords that it has generated; this plan has placeholders for them, which count as changes")
 	}
 	return notes
 }

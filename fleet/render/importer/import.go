@@ -61,9 +61,7 @@ type Rendered struct {
 	Objects []Tree                   // of all variants, with hooks
 	At      func(site string) []Tree // with the site's values
 	Unknown []string                 // the custom kinds that no app defines, as group/version/Kind
-	// Replaced are the generated fields of Secrets that the chart would not take from a running cluster.
-	Replaced []string
-	Order    []string // how sites order the objects differently
+	Order   []string                 // how sites order the objects differently
 }
 
 // Result is the new repository, and what is left to do in it.

@@ -9,7 +9,6 @@ import (
 	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/fleet/render/marks"
 	"github.com/atollhq/atoll/fleet/render/podenv"
-	"github.com/atollhq/atoll/internal/prose"
 )
 
 // This file compares the new repository with what the old tool applies, and adds what only a rendering can show.
@@ -133,10 +132,6 @@ func completeApps(apps []*newApp, outcome Outcome) {
 			}
 			for _, text := range rendered.Order {
 				u.note("%s", text)
-			}
-			if len(rendered.Replaced) > 0 {
-				u.note("the chart generates %s; before you adopt a running cluster, put the present values into an encrypted values file, "+
-					"or the takeover replaces them", prose.List(rendered.Replaced))
 			}
 		}
 	}

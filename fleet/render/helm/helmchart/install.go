@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime"
@@ -19,7 +18,8 @@ type Site struct {
 	Revision int
 	Lookup   Lookup
 	Now      time.Time
-	Record   Record // what the chart has generated here before
+	Record   Record  // what the chart has generated here before
+	Foreign  Foreign // may be nil
 }
 
 // Install renders a chart for a site, and returns the record to keep. The caller must store the record before it applies
@@ -31,9 +31,13 @@ func Install(ctx context.Context, spec *wire.Chart, site Site) (Output, Record, 
 	if err != nil {
 		return Output{}, nil, err
 	}
+	inherited, err := inherit(calls, rendered, spec.Namespace, site)
+	if err != nil {
+		return Output{}, nil, err
+	}
 	record := slices.Clone(site.Record)
 	if len(calls) > 0 {
-		base.generate = replay(calls, &record, site.Now)
+		base.generate = replay(calls, &record, inherited, site.Now)
 		if rendered, err = base.run(spec); err != nil {
 			return Output{}, nil, err
 		}
@@ -42,14 +46,22 @@ func Install(ctx context.Context, spec *wire.Chart, site Site) (Output, Record, 
 	if len(out.Problems) > 0 {
 		return Output{}, nil, fmt.Errorf("%s: %s", out.Problems[0].Source, out.Problems[0].Text)
 	}
+	if err := inherited.verify(out); err != nil {
+		return Output{}, nil, err
+	}
 	return out, record, nil
 }
 
 // probe renders with placeholders, and again for each call with that call's other placeholder, to find the fields that the
-// call affects.
+// call affects. The calls' results are their first placeholders.
 func probe(ctx context.Context, spec *wire.Chart, p pass) ([]Generated, texts, error) {
 	first := &placeholders{}
-	p.generate = first.generate
+	var results []json.RawMessage
+	p.generate = func(c call) (json.RawMessage, error) {
+		result, err := first.generate(c)
+		results = append(results, result)
+		return result, err
+	}
 	rendered, err := p.run(spec)
 	if err != nil {
 		return nil, texts{}, err
@@ -59,7 +71,7 @@ func probe(ctx context.Context, spec *wire.Chart, p pass) ([]Generated, texts, e
 		if err := ctx.Err(); err != nil {
 			return nil, texts{}, err
 		}
-		calls[i].Func = name
+		calls[i].Func, calls[i].Result = name, results[i]
 		p.generate = (&placeholders{vary: func(index int) bool { return index == i }}).generate
 		if other, err := p.run(spec); err == nil {
 			calls[i].Fields = affectedFields(rendered, other)
@@ -70,8 +82,8 @@ func probe(ctx context.Context, spec *wire.Chart, p pass) ([]Generated, texts, e
 	return calls, rendered, nil
 }
 
-// replay answers calls from the record, and adds to the record what has to be generated.
-func replay(calls []Generated, record *Record, now time.Time) generator {
+// replay answers calls from the record, and adds to the record what is inherited or has to be generated.
+func replay(calls []Generated, record *Record, inherited inheritance, now time.Time) generator {
 	matches, next := record.match(calls), 0
 	return func(c call) (json.RawMessage, error) {
 		i := next
@@ -83,6 +95,9 @@ func replay(calls []Generated, record *Record, now time.Time) generator {
 		if j >= 0 && (*record)[j].answers(c, now) {
 			(*record)[j].Fields = calls[i].Fields
 			return (*record)[j].Result, nil
+		}
+		if old, ok := inherited[i]; ok {
+			c.real = func() (json.RawMessage, error) { return json.Marshal(old.result) }
 		}
 		result, err := c.real()
 		if err != nil {
@@ -112,30 +127,4 @@ func once(lookup Lookup) Lookup {
 		}
 		return runtime.DeepCopyJSON(known[key]), nil // templates may change what they get
 	}
-}
-
-// Replaced returns the fields of Secrets that a chart generates again in an upgrade, although lookup finds the running
-// objects. The fields are named as in Generated.
-func Replaced(ctx context.Context, spec *wire.Chart, running []json.RawMessage) (fields []string) {
-	lookup := func(_, kind, _, name string) (wire.Manifest, error) {
-		for _, text := range running {
-			var object wire.Manifest
-			if json.Unmarshal(text, &object) != nil {
-				continue
-			}
-			if metadata, _ := object["metadata"].(wire.Manifest); object["kind"] == kind && metadata["name"] == name {
-				return object, nil
-			}
-		}
-		return wire.Manifest{}, nil
-	}
-	calls, _, _ := probe(ctx, spec, pass{upgrade: true, revision: 2, lookup: lookup}) // a chart that fails replaces nothing
-	for _, call := range calls {
-		for _, field := range call.Fields {
-			if strings.HasPrefix(field, "Secret/") {
-				fields = append(fields, field)
-			}
-		}
-	}
-	return fields
 }

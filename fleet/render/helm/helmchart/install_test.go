@@ -3,6 +3,7 @@ package helmchart_test
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/json"
 	"maps"
 	"strings"
@@ -30,6 +31,8 @@ type site struct {
 	record []byte
 	live   wire.Manifest
 	ahead  time.Duration
+
+	foreign wire.Manifest // in the namespace shop
 }
 
 // install returns the entries of all Secrets and ConfigMaps.
@@ -40,6 +43,12 @@ func (s *site) install(t *testing.T, c *wire.Chart) map[string]string {
 		maps.Copy(object, s.live)
 		return object, nil
 	}}
+	at.Foreign = func(_, namespace, _ string) (wire.Manifest, error) {
+		if namespace != "shop" {
+			return nil, nil
+		}
+		return s.foreign, nil
+	}
 	if s.record != nil {
 		checktest.NoError(t, json.Unmarshal(s.record, &at.Record))
 	}
@@ -174,4 +183,59 @@ func FuzzTemplate(f *testing.F) {
 		}
 		_, _, _ = helmchart.Install(t.Context(), c, helmchart.Site{Lookup: func(_, _, _, _ string) (wire.Manifest, error) { return wire.Manifest{}, nil }})
 	})
+}
+
+// installedByHelm renders a chart, and returns its one object as the cluster has it.
+func installedByHelm(t *testing.T, c *wire.Chart) (live wire.Manifest, entries map[string]string) {
+	t.Helper()
+	entries, data := (&site{}).install(t, c), wire.Manifest{}
+	for key, value := range entries {
+		data[key] = base64.StdEncoding.EncodeToString([]byte(value))
+	}
+	return wire.Manifest{"apiVersion": "v1", "kind": "Secret", "metadata": wire.Manifest{"name": "db"}, "data": data}, entries
+}
+
+func TestATakeoverKeepsGeneratedValues(t *testing.T) {
+	for name, text := range map[string]string{
+		"a password":       `  a: {{ randAlphaNum 16 | quote }}`,
+		"any character":    `  a: {{ randAscii 40 | toJson }}`,
+		"encoded twice":    `  a: {{ randAlphaNum 16 | b64enc | quote }}`,
+		"bytes and a UUID": "  a: {{ randBytes 16 | quote }}\n  b: {{ uuidv4 }}",
+		"shortened":        `  a: {{ randAlphaNum 64 | lower | trunc 20 | quote }}`,
+		"a private key":    `  a: {{ genPrivateKey "ecdsa" | quote }}`,
+		"two in a file":    `  a: "user={{ randAlpha 8 }}\npassword={{ randAlphaNum 20 }}\n"`,
+		"two in a row":     `  a: "{{ randAlpha 8 }}{{ randNumeric 4 }}"`,
+		"also in a URL":    "{{ $p := randAlphaNum 16 }}\n  a: postgres://till:{{ $p }}@db/shop\n  b: {{ $p | sha256sum | quote }}",
+	} {
+		c := chartOf("s.yaml", secret+text)
+		live, want := installedByHelm(t, c)
+		s := site{foreign: live}
+		if got := s.install(t, c); !maps.Equal(got, want) {
+			t.Errorf("%s: %q has become %q", name, want, got)
+		}
+		s.foreign = nil // the site has taken the Secret over
+		if got := s.install(t, c); !maps.Equal(got, want) {
+			t.Errorf("%s: the next release has turned %q into %q", name, want, got)
+		}
+	}
+}
+
+func TestATakeoverGeneratesWhatTheClusterLacks(t *testing.T) {
+	const old = secret + "  a: {{ randAlpha 16 | quote }}\n"
+	live, want := installedByHelm(t, chartOf("s.yaml", old))
+	got := (&site{foreign: live}).install(t, chartOf("s.yaml", old+"  b: {{ randAlpha 16 | quote }}\n"))
+	if got["a"] != want["a"] || got["b"] == got["a"] || len(got["b"]) != 16 {
+		t.Errorf("%q has become %q", want, got)
+	}
+}
+
+func TestATakeoverRefusesToReplaceAValue(t *testing.T) {
+	for _, call := range []string{"randAlpha 16 | sha256sum", "randAlpha 30 | shuffle"} {
+		c := chartOf("s.yaml", secret+"  a: {{ "+call+" | quote }}")
+		live, entries := installedByHelm(t, c)
+		_, _, err := helmchart.Install(t.Context(), c, helmchart.Site{Foreign: func(_, _, _ string) (wire.Manifest, error) { return live, nil }})
+		if err == nil || !strings.Contains(err.Error(), "Secret/db/data/a") || strings.Contains(err.Error(), entries["a"]) {
+			t.Errorf("%s: %v", call, err)
+		}
+	}
 }
