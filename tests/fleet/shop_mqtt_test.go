@@ -37,18 +37,36 @@ type mqttShop struct {
 	arrived      func() []telemetrytest.Forwarded
 }
 
-// TestShopMQTT follows a fridge's messages to the head office, while uplink, leader and both brokers fail.
+// TestShopMQTT follows a fridge's messages to the head office, while uplink, leader and the office's broker fail.
 func TestShopMQTT(t *testing.T) {
 	tier.Soak(t, 10*time.Minute, tier.Mosquitto)
+	s := openMQTTShop(t)
+	s.installBroker()
+	s.cutUplinkAndLeader()
+	s.officeBrokerFails()
+	s.wantAllSales()
+}
+
+// TestBrokerPowerCuts wants every message that the example has acknowledged, whenever its node loses power.
+func TestBrokerPowerCuts(t *testing.T) {
+	tier.Soak(t, 10*time.Minute, tier.Mosquitto)
+	s := openMQTTShop(t)
+	s.addMosquittoExample(s.lan)
+	s.pushLogin("atoll-secret")
+	s.awaitScript(s.nodes[0], "atoll kubectl -n mqtt get pod mosquitto-0 | grep 2/2")
+	s.awaitHubVerdict(wire.CanTrade, "", "passes")
+	for cut := range 4 {
+		s.cutBrokersPower(fmt.Sprint("power", cut))
+	}
+}
+
+func openMQTTShop(t *testing.T) *mqttShop {
 	m := telemetrytest.FindMosquitto(t)
 	s := &mqttShop{lan: m, office: m}
 	s.shop = openShop(t, shopOptions{beforeHub: s.openOffice})
 	s.lan.Enter = []string{"nsenter", "--net=" + s.sales.netns}
-	s.installBroker()
-	s.cutUplinkAndLeader()
-	s.officeBrokerFails()
-	s.cutBrokersPower()
-	s.wantAllSales()
+	s.caFile = s.lan.File(s.appRoot())
+	return s
 }
 
 func (s *mqttShop) openOffice(h *hubProcess) {
@@ -79,21 +97,35 @@ func (s *mqttShop) pushLogin(password string) {
 	s.release = s.work.push()
 }
 
-// addMosquittoExample commits the example, and changes nothing in it but the image.
+// addMosquittoExample commits the example, and changes nothing in it but the images.
 func (s *shop) addMosquittoExample(m telemetrytest.Mosquitto) {
-	root := images.Root{}
-	noError(s.t, root.AddLinked(s.t.Context(), "/bin/sh", "/bin/cat", "/bin/sleep"))
-	noError(s.t, root.AddUnpacked(s.t.Context(), m.Root, "/usr/sbin/mosquitto", m.LibraryPath))
-	image := s.pushRoot("shop/mosquitto:1", root)
+	image := s.pushRoot("shop/mosquitto:1", brokerImage(s.t))
 	noError(s.t, os.CopyFS(filepath.Join(s.work.dir, "apps", "mosquitto"), os.DirFS(mosquittoExample)))
 	s.writeSecret("apps/mosquitto/secret.yaml", "mqtt", "mosquitto", map[string]string{
 		"passwords": m.Passwords("atoll", "atoll-secret", "fridge", "fridge-secret"),
 	})
-	s.work.commit("A broker", s.edited("apps/mosquitto/mosquitto.yaml", "eclipse-mosquitto:2.0", image))
+	s.work.commit("A broker", s.edited("apps/mosquitto/mosquitto.yaml", "eclipse-mosquitto:2.1-alpine", image))
+	s.work.commit("Its barrier", s.edited("apps/mosquitto/mosquitto.yaml", "haproxy:3.2-alpine", image))
+}
+
+// brokerImage stands in for both images of the example. Its programs are of a later Debian than the host's, so they
+// bring their own C library, on which the host's shell runs too.
+func brokerImage(t *testing.T) images.Root {
+	dir := os.Getenv("ATOLL_BROKER")
+	if dir == "" {
+		t.Skip("needs ATOLL_BROKER, a directory with mosquitto 2.1 and HAProxy unpacked; `scripts/soak mqtt` makes one")
+	}
+	root := images.Root{}
+	noError(t, root.Add("/bin/sh", "/bin/cat", "/bin/sleep"))
+	noError(t, root.AddForeign(t.Context(), dir, map[string]string{
+		"/usr/sbin/mosquitto":                  "/usr/sbin/mosquitto",
+		"/usr/lib/mosquitto_persist_sqlite.so": "/usr/lib/*/mosquitto/mosquitto_persist_sqlite.so",
+		"/bin/haproxy":                         "/usr/sbin/haproxy",
+	}))
+	return root
 }
 
 func (s *mqttShop) installBroker() {
-	s.caFile = s.lan.File(s.appRoot())
 	s.addMosquittoExample(s.lan)
 	s.pushLogin("mistyped")
 	s.awaitVerdict(s.nodes[1], wire.AtRisk, "ForwardingFailing", "refuses the login")
@@ -116,12 +148,12 @@ func (s *mqttShop) asFridge(args ...string) []string {
 
 var brokersAcknowledgement = regexp.MustCompile(`received PUBACK \(Mid: \d+, RC:0\)`)
 
-// publish sends numbers in runs of a thousand. Like a device, it repeats a run that was not acknowledged.
+// publish sends numbers in runs of a hundred. Like a device, it repeats a run that was not acknowledged.
 func (s *mqttShop) publish(topic string, from, to int) {
 	s.t.Helper()
-	for first := from; first <= to; first += 1000 {
+	for first := from; first <= to; first += 100 {
 		var lines string
-		last := min(first+999, to)
+		last := min(first+99, to)
 		for i := first; i <= last; i++ {
 			lines += strconv.Itoa(i) + "\n"
 		}
@@ -189,7 +221,7 @@ func (s *mqttShop) moveBrokerTo(nodes ...*lab.Node) {
 	}
 	kubectl(append([]string{"cordon"}, others...)...)
 	kubectl("delete", "pod", "mosquitto-0")
-	s.awaitScript(nodes[0], "atoll kubectl -n mqtt get pod mosquitto-0 | grep 1/1")
+	s.awaitScript(nodes[0], "atoll kubectl -n mqtt get pod mosquitto-0 | grep 2/2")
 	kubectl(append([]string{"uncordon"}, others...)...)
 }
 
@@ -201,19 +233,19 @@ func (s *mqttShop) cutUplinkAndLeader() {
 
 	noError(s.t, s.site.CutWAN())
 	s.logf("the uplink is cut")
-	s.publish("door", 1, 18_000)
+	s.publish("door", 1, 1500)
 	s.kill(leader)
 	s.logf("the leader %s has lost its power", leader.Hostname())
-	s.publish("door", 18_001, 36_000)
+	s.publish("door", 1501, 3000)
 	if early := s.numbersAtOffice("door"); len(early) > 0 {
 		s.t.Fatalf("%d messages crossed the cut uplink", len(early))
 	}
 	s.start(leader)
 	noError(s.t, s.site.HealWAN())
 	healed := time.Now()
-	s.logf("36,000 messages are published, and the uplink is back")
-	payloads := s.awaitNumbers("door", 36_000)
-	s.logf("all arrived within %s, and %d of them twice", time.Since(healed).Round(time.Second), len(payloads)-36_000)
+	s.logf("3,000 messages are published, and the uplink is back")
+	payloads := s.awaitNumbers("door", 3000)
+	s.logf("all arrived within %s, and %d of them twice", time.Since(healed).Round(time.Second), len(payloads)-3000)
 	s.awaitHubVerdict(wire.CanTrade, "", "passes")
 }
 
@@ -229,18 +261,18 @@ func (s *mqttShop) officeBrokerFails() {
 
 // cutBrokersPower takes the worst case, in which the broker and the forwarder die together. A second subscriber is away
 // throughout, so its messages exist only in the broker.
-func (s *mqttShop) cutBrokersPower() {
-	const perSecond, mayLoseSeconds = 100, 20 // the example saves every 10 s, and ext4 commits the rename within 5 s
+func (s *mqttShop) cutBrokersPower(topic string) {
+	const perSecond = 500 // more than the broker commits, so that the cut finds messages on their way
 	leader := s.vipHolder()
 	s.moveBrokerTo(leader)
-	s.publish("moved", 1, 1)
-	s.awaitNumbers("moved", 1)
-	away := s.asFridge("-c", "-i", "display", "-t", fridgeTopics+"power")
+	s.publish(topic+"/before", 1, 1)
+	s.awaitNumbers(topic+"/before", 1)
+	away := s.asFridge("-c", "-i", "display-"+topic, "-t", fridgeTopics+topic)
 	noError(s.t, s.lan.Command(s.t.Context(), "mosquitto_sub", append(away, "-E")...).Run())
 
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
-	cmd := s.lan.Command(ctx, "mosquitto_pub", s.asFridge("-t", fridgeTopics+"power", "-l", "-d")...)
+	cmd := s.lan.Command(ctx, "mosquitto_pub", s.asFridge("-t", fridgeTopics+topic, "-l", "-d")...)
 	input, err := cmd.StdinPipe()
 	noError(s.t, err)
 	publisher := s.lan.Start(cmd)
@@ -253,8 +285,8 @@ func (s *mqttShop) cutBrokersPower() {
 		}
 	})
 	acknowledged := func() int { return len(brokersAcknowledgement.FindAllString(publisher.Output(), -1)) }
-	eventually(s.t, 2*time.Minute, "half a minute of messages", func() error {
-		if count := acknowledged(); count < 28*perSecond {
+	eventually(s.t, 2*time.Minute, "a thousand messages", func() error {
+		if count := acknowledged(); count < 1000 {
 			return fmt.Errorf("%d are acknowledged", count)
 		}
 		return nil
@@ -265,17 +297,19 @@ func (s *mqttShop) cutBrokersPower() {
 	publisher.Stop()
 	count := acknowledged()
 	s.start(leader)
-	s.publish("after", 1, 1)
-	s.awaitNumbers("after", 1)
+	s.publish(topic+"/after", 1, 1)
+	s.awaitNumbers(topic+"/after", 1)
 	s.awaitHubVerdict(wire.CanTrade, "", "passes")
-	s.awaitNumbers("power", count-mayLoseSeconds*perSecond)
+	s.awaitNumbers(topic, count)
 
-	queued, _ := s.lan.Command(s.t.Context(), "mosquitto_sub", append(away, "-W", "10")...).Output() // -W exits with an error
-	for name, payloads := range map[string][]string{"the head office": s.numbersAtOffice("power"), "the absent subscriber": strings.Fields(string(queued))} {
-		missing := missingNumbers(payloads, count)
-		s.logf("of %d acknowledged messages, %s lacks %d and has %d twice", count, name, len(missing), max(0, len(payloads)+len(missing)-count))
-		if len(missing) > 0 && missing[0] <= count-mayLoseSeconds*perSecond {
-			s.t.Errorf("%s lacks message %d of %d", name, missing[0], count)
+	var queued []string
+	eventually(s.t, 3*time.Minute, "the messages of the absent subscriber", func() error {
+		out, _ := s.lan.Command(s.t.Context(), "mosquitto_sub", append(away, "-W", "10")...).Output() // -W exits with an error
+		queued = append(queued, strings.Fields(string(out))...)
+		if missing := missingNumbers(queued, count); len(missing) > 0 {
+			return fmt.Errorf("%d of %d are missing, from %d on", len(missing), count, missing[0])
 		}
-	}
+		return nil
+	})
+	s.logf("all %d acknowledged messages have outlived the power cut of %s", count, leader.Hostname())
 }

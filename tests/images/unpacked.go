@@ -40,3 +40,34 @@ func (r Root) AddUnpacked(ctx context.Context, dir, binary, libraryPath string) 
 	}
 	return nil
 }
+
+// AddForeign adds programs of another release of Debian, which is unpacked in dir, with that release's libraries and
+// loader. files maps paths in the image to patterns below dir.
+func (r Root) AddForeign(ctx context.Context, dir string, files map[string]string) error {
+	find := func(pattern string) string {
+		if found, _ := filepath.Glob(dir + pattern); len(found) > 0 {
+			return found[0]
+		}
+		return dir + pattern // its use reports what is missing
+	}
+	loader := find("/usr/lib/*-linux-gnu/ld-linux*")
+	sources := map[string]string{"/lib/" + filepath.Base(loader): loader, "/lib64/" + filepath.Base(loader): loader}
+	for name, pattern := range files {
+		sources[name] = find(pattern)
+		out, err := exec.CommandContext(ctx, loader, "--library-path", filepath.Dir(loader), "--list", sources[name]).CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("list the libraries of %s: %w: %s", sources[name], err, out)
+		}
+		for _, match := range regexp.MustCompile(`(/\S+) \(0x`).FindAllSubmatch(out, -1) {
+			sources[strings.TrimPrefix(string(match[1]), dir)] = string(match[1])
+		}
+	}
+	for name, source := range sources {
+		data, err := os.ReadFile(source)
+		if err != nil {
+			return err
+		}
+		r[name] = data
+	}
+	return nil
+}

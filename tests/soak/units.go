@@ -172,7 +172,7 @@ var parts = map[string]*regexp.Regexp{
 	"devices":   regexp.MustCompile(`^fleet/Test(DeviceProtocols|ShopDevices)`),
 	"enroll":    regexp.MustCompile(`^fleet/TestEnroll`),
 	"histories": regexp.MustCompile(`^site/TestHistories`),
-	"mqtt":      regexp.MustCompile(`^(fleet/TestShopMQTT|telemetry/relay)`),
+	"mqtt":      regexp.MustCompile(`^(fleet/TestShopMQTT|fleet/TestBrokerPowerCuts|telemetry/relay)`),
 	"packages":  regexp.MustCompile(`^install/TestRelease`),
 	"registry":  regexp.MustCompile(`^fleet/TestRegistry`),
 	"shop":      regexp.MustCompile(`^fleet/Test(Shop|HubOverIPv6)`),

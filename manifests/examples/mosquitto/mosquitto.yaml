@@ -4,17 +4,23 @@ metadata:
   name: mosquitto
 data:
   mosquitto.conf: |
-    listener 8883
+    # Clients come through HAProxy, which passes TLS on as it is.
+    listener 8884
     certfile /mosquitto/tls/tls.crt
     keyfile /mosquitto/tls/tls.key
     allow_anonymous false
     password_file /mosquitto/secret/passwords
     acl_file /mosquitto/config/acl
 
-    # Each save rewrites the whole database. A power cut loses what was queued since the last one.
-    persistence true
+    # For the pings of barrier.lua. The ACL gives an anonymous client no topic.
+    listener 1883 127.0.0.1
+    listener_allow_anonymous true
+
+    # Commit and sync in each turn of the broker's loop.
     persistence_location /mosquitto/data/
-    autosave_interval 10
+    global_plugin /usr/lib/mosquitto_persist_sqlite.so
+    plugin_opt_sync full
+    plugin_opt_flush_period 0
 
     # By default, mosquitto queues 1,000 messages for a subscriber that is away, and drops the rest without telling the
     # publisher. Here only the pod's memory limits the queues, so abandoned sessions must expire.
@@ -73,7 +79,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: mosquitto
-          image: eclipse-mosquitto:2.0
+          image: eclipse-mosquitto:2.1-alpine
           command:
             - /bin/sh
             - -c
@@ -86,6 +92,21 @@ spec:
                 loaded=$current
               done &
               exec /usr/sbin/mosquitto -c /mosquitto/config/mosquitto.conf
+          readinessProbe:
+            tcpSocket: {port: 8884}
+            periodSeconds: 5
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          resources:
+            requests: {cpu: 20m, memory: 32Mi}
+            limits: {memory: 384Mi} # keeps the queues well below the volume's size: the broker ignores a full volume
+          volumeMounts:
+            - {name: config, mountPath: /mosquitto/config}
+            - {name: secret, mountPath: /mosquitto/secret}
+            - {name: tls, mountPath: /mosquitto/tls}
+            - {name: data, mountPath: /mosquitto/data}
+        - name: barrier
+          image: haproxy:3.2-alpine
+          command: [haproxy, -db, -f, /barrier/haproxy.cfg]
           ports:
             - {name: mqtts, containerPort: 8883}
           readinessProbe:
@@ -93,16 +114,15 @@ spec:
             periodSeconds: 5
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           resources:
-            requests: {cpu: 20m, memory: 32Mi}
-            limits: {memory: 512Mi}
+            requests: {cpu: 10m, memory: 24Mi}
+            limits: {memory: 128Mi}
           volumeMounts:
-            - {name: config, mountPath: /mosquitto/config}
-            - {name: secret, mountPath: /mosquitto/secret}
-            - {name: tls, mountPath: /mosquitto/tls}
-            - {name: data, mountPath: /mosquitto/data}
+            - {name: barrier, mountPath: /barrier}
       volumes:
         - name: config
           configMap: {name: mosquitto}
+        - name: barrier
+          configMap: {name: barrier}
         - name: secret
           secret: {secretName: mosquitto, defaultMode: 288} # 0440
         - name: tls
@@ -115,4 +135,4 @@ spec:
         storageClassName: replicated
         resources:
           requests:
-            storage: 1Gi # a save needs room for two copies of the database
+            storage: 1Gi
