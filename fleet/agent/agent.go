@@ -112,6 +112,8 @@ type Config struct {
 	VirtualIP func() netip.Addr
 	// Stager puts the images of a release on the nodes before its activation. Without one, pods pull their images.
 	Stager staging.Stager
+	// Datastore returns the datastore's cluster ID, which a restore changes. It is nil in an adopted cluster.
+	Datastore func(context.Context) (uint64, error)
 	// Volumes and Backups are nil on a site that cannot have replicated volumes.
 	Volumes Volumes
 	Backups volumeapi.Backups

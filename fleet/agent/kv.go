@@ -13,6 +13,17 @@ func NewKV(client *clientv3.Client, prefix string) KV {
 	return etcdKV{client, strings.TrimSuffix(prefix, "/") + "/"}
 }
 
+// ClusterID returns a Config.Datastore for a site's datastore.
+func ClusterID(client *clientv3.Client) func(context.Context) (uint64, error) {
+	return func(ctx context.Context) (uint64, error) {
+		answer, err := client.Get(ctx, "/", clientv3.WithCountOnly()) // every answer has the ID
+		if err != nil {
+			return 0, fmt.Errorf("read the datastore's cluster ID: %w", err)
+		}
+		return answer.Header.GetClusterId(), nil
+	}
+}
+
 type etcdKV struct {
 	client *clientv3.Client
 	prefix string

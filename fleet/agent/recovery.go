@@ -278,10 +278,10 @@ func (a *Agent) Attachment(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	releases := map[string][]transfer.AppReleases{}
-	releases[own], err = exportReleases(ctx, a.cfg.KV, a.cfg.Identity)
+	releases[own], err = exportApps(ctx, c.Client, record.scope(own), a.cfg.KV, a.cfg.Identity)
 	for site := range record.Guests {
 		if err == nil {
-			releases[site], err = exportReleases(ctx, guestKV(a.cfg.KV, site), hostIdentity{a.cfg.Identity, site})
+			releases[site], err = exportApps(ctx, c.Client, record.scope(site), guestKV(a.cfg.KV, site), hostIdentity{a.cfg.Identity, site})
 		}
 	}
 	if err != nil {

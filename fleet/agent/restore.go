@@ -74,7 +74,11 @@ func (r *recovery) restore(ctx context.Context, site string, order wire.Order) e
 	if from != nil {
 		saved = archive.Releases[order.Site]
 	}
-	notes, err := r.restoreReleases(ctx, site, order, saved)
+	claims, err := plan.Restored(ctx, c)
+	if err != nil {
+		return err
+	}
+	notes, err := r.restoreReleases(ctx, site, order, saved, claims)
 	if err != nil {
 		return err
 	}

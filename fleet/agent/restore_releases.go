@@ -63,9 +63,11 @@ func exportReleases(ctx context.Context, kv KV, who Identity) (apps []transfer.A
 	return apps, err
 }
 
-// restoreReleases fills the trials of the site's own apps, or of a guest's. The notes name the apps that must start at
+// restoreReleases fills the records of the site's own apps, or of a guest's. The notes name the apps that must start at
 // a release which had failed.
-func (r *recovery) restoreReleases(ctx context.Context, site string, order wire.Order, saved []transfer.AppReleases) (notes []string, err error) {
+func (r *recovery) restoreReleases(ctx context.Context, site string, order wire.Order, saved []transfer.AppReleases,
+	claims records.Restored,
+) (notes []string, err error) {
 	apps := transfer.WithRollbacks(saved, order.RolledBack)
 	if len(apps) == 0 {
 		return nil, nil
@@ -92,6 +94,9 @@ func (r *recovery) restoreReleases(ctx context.Context, site string, order wire.
 		stoppedTrade := site == own && r.talk.judge != nil && statustext.App{Reason: app.Reason}.StoppedTrade()
 		if !isAssigned && d.Assigned() != nil && (!stoppedTrade || app.Failed != "") {
 			continue
+		}
+		if err := r.restoreWork(ctx, d.KV, app, claims); err != nil {
+			return nil, fmt.Errorf("record the finished Jobs of app %s: %w", app.Name, err)
 		}
 		good, err := r.restoreTrial(ctx, d, who, app)
 		// A trial cannot say that an app has to be absent, or present against the assignment.

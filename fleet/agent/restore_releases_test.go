@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/fleet/agent/agenttest"
+	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/agent/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
@@ -25,6 +26,10 @@ func (s *shop) blank(servers int, bundles ...wire.Bundle) *shop {
 	if err := core.Secrets(s.name).DeleteCollection(t.Context(), metav1.DeleteOptions{}, metav1.ListOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	background := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationBackground)}
+	if err := s.api.kube.BatchV1().Jobs(s.name).DeleteCollection(t.Context(), background, metav1.ListOptions{}); err != nil {
+		t.Fatal(err)
+	}
 	hub := agenttest.Start(t)
 	hub.Secrets = s.hub.Secrets
 	hub.Push(t, "another", nil, bundles...)
@@ -40,7 +45,7 @@ func (s *shop) blank(servers int, bundles ...wire.Bundle) *shop {
 
 func (s *shop) savedReleases() []transfer.AppReleases {
 	s.t.Helper()
-	saved, err := s.boxes[0].SavedReleases(s.t.Context())
+	saved, err := s.boxes[0].SavedReleases(s.t.Context(), s.name)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -49,7 +54,7 @@ func (s *shop) savedReleases() []transfer.AppReleases {
 
 func (s *shop) restoreReleases(saved []transfer.AppReleases, rolledBack ...wire.RolledBack) []string {
 	s.t.Helper()
-	notes, err := s.boxes[0].RestoreReleases(s.t.Context(), saved, rolledBack)
+	notes, err := s.boxes[0].RestoreReleases(s.t.Context(), saved, rolledBack, records.Restored{})
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -17,7 +17,8 @@ func newRuns(cfg Config) (*runsite.Runner, *runs.Images) {
 	queue := &turns.Queue{Site: cfg.Operations, Trade: cfg.Trade}
 	return runsite.New(runsite.Config{
 		KV: cfg.KV, Pods: runs.Pods{Kube: cfg.Kube}, Images: images, Reach: cfg.Reach, Poll: time.Second, Now: cfg.Now, Log: cfg.Log,
-		Wait: func(ctx context.Context) string { return queue.Wait(ctx, operation.Run, nil) },
+		Datastore: cfg.Datastore,
+		Wait:      func(ctx context.Context) string { return queue.Wait(ctx, operation.Run, nil) },
 		Identity: func() (string, []wire.PublicKey) {
 			id, _ := cfg.Identity.Identity()
 			return id.Site, id.Keys

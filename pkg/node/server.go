@@ -201,11 +201,12 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	parts.Add(proxy)
 	minor := parts.Add(n.serverMinor(site), run.Needs(store))
 	failoverMode := n.addFailoverMode(parts, site, store)
+	runsDropped := parts.Add(recovery.DropRuns(n.paths.Restored, site.client, n.log), run.Needs(store))
 	api := parts.Add(apiserver.New(apiserver.Config{
 		Args: kubeargs.APIServer(n.cfg, n.paths, n.addr, site.store.Servers()), UserArgs: kubeargs.APIServerUserArgs(n.cfg), Listener: mux.API(),
 		Stale: site.store.Degraded, IsOut: registration.IsRevoked, WrapAudit: auditfilter.ForPolicy(n.paths.AuditPolicy, site.box.Servers),
 		Ports: n.portAdmission,
-	}, n.log), run.Needs(store, minor, failoverMode), run.StopWithin(8*time.Second))
+	}, n.log), run.Needs(store, minor, failoverMode, runsDropped), run.StopWithin(8*time.Second))
 	manifests, err := n.manifestsPart()
 	if err != nil {
 		return err

@@ -45,8 +45,8 @@ const (
 )
 
 // Lifecycle records the last action on an app. The leader may change or the power fail during an action, and with this
-// record no hook runs twice or is skipped. Only apps that have had hooks, a site-rendered chart or namespace labels
-// have one.
+// record no hook runs twice or is skipped. Only apps that have had hooks, a site-rendered chart, namespace labels or
+// a restore have one.
 type Lifecycle struct {
 	Version int `json:"version"`
 	Progress
@@ -63,6 +63,9 @@ type Lifecycle struct {
 	Restore   bool      `json:"restore,omitempty"`   // a search has deleted or changed the objects of completed hooks
 	Recalled  bool      `json:"recalled,omitempty"`  // see Recall
 	Removal   *Progress `json:"removal,omitempty"`   // the removal that Recall has interrupted
+
+	Succeeded []string  `json:"succeeded,omitempty"` // the names of the action's hooks that have run to their end
+	Restored  *Restored `json:"restored,omitempty"`  // set from a restore until the wanted release has run its hooks
 
 	stored int64 // the datastore's revision; 0 when there is no record
 }
@@ -153,6 +156,7 @@ func (l *Lifecycle) start(key string, a Action, now time.Time) {
 	l.PostInstall = a == ActionInstall || (l.PostInstall && a == ActionUpgrade)
 	l.Key, l.Action, l.Phase, l.Revision = key, a, PhasePre, l.Revision+1
 	l.Started, l.Next, l.Attempt, l.Running, l.Failure = now.UTC(), 0, 0, nil, ""
+	l.Succeeded = nil
 }
 
 // Advance ends the present phase.

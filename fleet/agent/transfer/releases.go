@@ -3,6 +3,7 @@ package transfer
 import (
 	"slices"
 
+	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
@@ -13,6 +14,8 @@ type AppReleases struct {
 	Healthy []Release `json:"healthy,omitempty"` // the newest first
 	Failed  string    `json:"failed,omitempty"`  // wire.App.Key of the release that was rolled back
 	Reason  string    `json:"reason,omitempty"`
+
+	Work records.Work `json:"work,omitzero"`
 }
 
 // Release names a bundle, which the hub has. Its secrets are in the clear, as are the archive's Secrets.

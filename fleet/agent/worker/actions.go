@@ -26,7 +26,7 @@ import (
 // in s.run for finishHooks.
 func (w *Worker) applyRelease(ctx context.Context, in *releases.Input, why records.Purpose, s *appState) error {
 	name, b := in.App.Name, in.Bundle
-	s.run = nil
+	s.run, s.past = nil, nil
 	l, err := records.ReadLifecycle(ctx, w.cfg.KV, name)
 	if err != nil {
 		return err
@@ -45,10 +45,13 @@ func (w *Worker) applyRelease(ctx context.Context, in *releases.Input, why recor
 	if err != nil {
 		return err
 	}
+	if s.past, err = w.pastOf(ctx, l, in, rel); err != nil {
+		return err
+	}
 	if why == records.ToMaintain {
 		return w.applyObjects(ctx, in, rel, s)
 	}
-	r := &hookRun{l, name, rel.Hooks, s.searchGuards(b.Guards), s.c}
+	r := &hookRun{l, name, s.past.withUpgradeHooks(l.Action, rel.Hooks), s.searchGuards(b.Guards), s.c}
 	if l.Recalled {
 		r.hooks = passiveHooks(r.hooks)
 	}

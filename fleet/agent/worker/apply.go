@@ -130,6 +130,9 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		return err
 	}
 	due := slices.DeleteFunc(slices.Clone(objects), s.succession.holds)
+	if err := completePastJobs(ctx, due, s); err != nil {
+		return err
+	}
 	did, err := apply.Objects(ctx, s.c, due, apply.Policy{Guards: guards, KeepData: s.keepsData(), Restores: s.restores(key), Pruned: sync.OnceValues(func() ([]cluster.Ref, error) {
 		p, _, err := w.planPruning(ctx, a.Name, old.Objects, now, pruningGuards(b.Guards, key, s.trial), false)
 		if p.held != "" {

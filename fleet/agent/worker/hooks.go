@@ -88,7 +88,7 @@ func (w *Worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
 				return err
 			}
 		}
-		v := stepHook(ctx, r.c, o, hooks[r.Next], r)
+		v := r.step(ctx, o, hooks[r.Next], s.past)
 		limit := health.Deadline(wire.Progress{Deadline: r.Deadline})
 		late := s.hookClock.spent(fmt.Sprint(r.RunID(), r.Next), v.pulls || s.disturbance != "", time.Now()) > limit
 		text := fmt.Sprintf("%s hook %s", r.Event(), v.Text)
@@ -96,6 +96,9 @@ func (w *Worker) runPhase(ctx context.Context, r *hookRun, s *appState) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case v.State == wire.StateHealthy:
+			if name := hookName(hooks[r.Next]); runsToEnd(o) && !slices.Contains(r.Succeeded, name) {
+				r.Succeeded = append(r.Succeeded, name)
+			}
 			r.Next, r.Running = r.Next+1, nil
 		case v.State == wire.StateDegraded:
 			w.keepHookLog(ctx, r, cluster.RefOf(o), s)

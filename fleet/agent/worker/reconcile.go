@@ -105,6 +105,10 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		return st, 0, err
 	}
 	w.noteDisturbance(s)
+	if text, err := w.startRestored(ctx, want, a, s, st); text != "" || err != nil {
+		st.State, st.Text = wire.StateProgressing, text
+		return st, w.cfg.Pace.Health, err
+	}
 	run, back := s.trial.Effective(a, key)
 	waits, err := w.bring(ctx, want, a, run, back, s, st)
 	w.noteOutage(key, s) // after bring, which may have begun the trial
@@ -136,6 +140,9 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		return st, 0, err
 	}
 	v, err := w.finishHooks(ctx, w.judge(ctx, key, s), s)
+	if err == nil && !back {
+		err = w.endRestore(ctx, a.Name, s)
+	}
 	if err != nil {
 		return st, 0, err
 	}

@@ -148,6 +148,9 @@ type appState struct {
 	wasStopped bool        // by an order, at the last look
 	goodServes atomic.Bool // the wanted release waits for another app, and the good one is healthy meanwhile
 
+	past          *pastWork // of the applied release; nil unless the app is being restored
+	restoredFails time.Time // since when the backup's release cannot be applied
+
 	run       *hookRun // the applied release's action, until its post hooks have run
 	hookClock hookClock
 	hookMarks map[cluster.Ref]string // apply.ChangedAt of the hooks that the applied release's action has changed

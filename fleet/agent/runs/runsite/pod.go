@@ -31,7 +31,7 @@ const (
 func newAttempt(rec record, ticket string) record {
 	n := rec.Progress.Attempts + 1
 	return record{
-		Order: rec.Order, Begun: rec.Begun, Progress: runapi.Progress{State: runapi.Running, Attempts: n},
+		Order: rec.Order, Begun: rec.Begun, Datastore: rec.Datastore, Progress: runapi.Progress{State: runapi.Running, Attempts: n},
 		Pod: runapi.PodName(rec.Order.Name, rec.Order.ID, n), Creator: ticket,
 	}
 }

@@ -25,6 +25,8 @@ type record struct {
 	Order    runapi.Order    `json:"order"`
 	Progress runapi.Progress `json:"progress"`
 	Begun    time.Time       `json:"begun,omitzero"`
+	// Datastore is the datastore's cluster ID at the start. A restore changes that.
+	Datastore uint64 `json:"datastore,omitempty"`
 
 	// Pod is the current attempt. Only the term whose ticket is Creator creates that pod.
 	Pod     string    `json:"pod,omitempty"`

@@ -70,6 +70,8 @@ type Config struct {
 	Images Images // nil where pods pull their images
 	// Wait says which other operation goes before a run, or returns "". It may be nil.
 	Wait func(context.Context) string
+	// Datastore returns the datastore's cluster ID. It is nil where atoll does not restore the datastore.
+	Datastore func(context.Context) (uint64, error)
 	// Identity returns the site's name and the hub's keys.
 	Identity func() (site string, keys []wire.PublicKey)
 	Reach    access.Role

@@ -37,6 +37,8 @@ type site struct {
 	ahead atomic.Int64 // of the clock
 	rival atomic.Value // string
 
+	restores atomic.Uint64
+
 	mu           sync.Mutex
 	pod          *corev1.Pod
 	createErr    error
@@ -69,7 +71,8 @@ func (s *site) elect() {
 	s.depose()
 	runner := runsite.New(runsite.Config{
 		KV: &s.kv, Pods: s, Reach: s.reach, Poll: time.Millisecond, Now: s.now, Log: slog.New(slog.DiscardHandler),
-		Wait: func(context.Context) string { why, _ := s.rival.Load().(string); return why },
+		Wait:      func(context.Context) string { why, _ := s.rival.Load().(string); return why },
+		Datastore: func(context.Context) (uint64, error) { return 1 + s.restores.Load(), nil },
 		Identity: func() (string, []wire.PublicKey) {
 			return "shop", []wire.PublicKey{wire.NamePublicKey(s.key.Public().(ed25519.PublicKey))}
 		},
@@ -245,6 +248,18 @@ func TestRetriesOnRequest(t *testing.T) {
 	s.setStatus(corev1.PodFailed, exited(1))
 	s.await(runapi.Failed)
 	s.wantCreated(2)
+}
+
+func TestARestoredRunIsNotRetried(t *testing.T) {
+	s := newSite(t, access.Admin)
+	s.order(runapi.Start, 3)
+	s.awaitPod(1)
+	s.restores.Add(1)
+	s.with(func() { s.pod = nil })
+	s.awaitStatus("the retry", func(status *runapi.Status) bool { return strings.Contains(status.Message, "another follows") })
+	s.ahead.Store(int64(time.Minute))
+	s.await(runapi.Lost)
+	s.wantCreated(1)
 }
 
 func TestACancelledRunNeverStarts(t *testing.T) {

@@ -54,7 +54,11 @@ func (r *Runner) beforeStart(ctx context.Context, one *run) (again bool, err err
 	case order.Action == runapi.Cancel:
 		return false, r.finish(ctx, one, record{Order: *order}, runapi.NotStarted, "the run was stopped before the site started it")
 	case order.Action == runapi.Start:
-		return true, r.save(ctx, one, newAttempt(record{Order: *order, Begun: r.cfg.Now()}, one.ticket))
+		datastore, err := r.datastore(ctx)
+		if err != nil {
+			return true, err
+		}
+		return true, r.save(ctx, one, newAttempt(record{Order: *order, Begun: r.cfg.Now(), Datastore: datastore}, one.ticket))
 	case progress.State == runapi.Ready || !attached:
 		return false, nil
 	default:
@@ -218,10 +222,24 @@ func (r *Runner) retry(ctx context.Context, one *run, rec record, cancel bool) e
 	if r.cfg.Now().Before(rec.RetryAt) {
 		return nil
 	}
+	datastore, err := r.datastore(ctx)
+	if err != nil {
+		return err
+	}
+	if rec.Datastore != 0 && rec.Datastore != datastore { // the work may have succeeded after the snapshot
+		return r.finish(ctx, one, rec, runapi.Lost, "the site was restored, so the run is not tried again")
+	}
 	if err := r.deletePod(ctx, rec); err != nil {
 		return err
 	}
 	return r.save(ctx, one, newAttempt(rec, one.ticket))
+}
+
+func (r *Runner) datastore(ctx context.Context) (uint64, error) {
+	if r.cfg.Datastore == nil {
+		return 0, nil
+	}
+	return r.cfg.Datastore(ctx)
 }
 
 // finish drops the template, whose env values nobody needs any more.
