@@ -106,7 +106,11 @@ func (r *recovery) start(ctx context.Context, site string, order wire.Order) tas
 			}
 			pause := backoff.Next()
 			log.Warn("recovery order not carried out", "err", err, "retry", pause)
-			r.orders.say(site, order, wire.OrderProgress{Failed: true, Text: message.Join(message.Shorten(err), remedy.Of(err))})
+			unsaved, _ := errors.AsType[unsavedError](err)
+			r.orders.say(site, order, wire.OrderProgress{Failed: true, Text: message.Join(message.Shorten(err), remedy.Of(err)), Unsaved: unsaved})
+			if len(unsaved) > 0 { // only another order helps, and each attempt downloads the backup's objects
+				return
+			}
 			retry.Sleep(ctx, pause)
 		}
 	})
@@ -287,7 +291,12 @@ func (a *Agent) Attachment(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the apps' healthy releases: %w", err)
 	}
-	return transfer.Export(ctx, c.Client, kinds, slices.Sorted(maps.Keys(record.Guests)), releases)
+	claims, err := report.ReadClaims(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	archive := transfer.Archive{Guests: slices.Sorted(maps.Keys(record.Guests)), Releases: releases, Expendable: claims.Expendable}
+	return transfer.Export(ctx, c.Client, kinds, archive)
 }
 
 // recoveryNotes are for the status page of any server.

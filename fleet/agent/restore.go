@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +19,8 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/prose"
+	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -49,6 +52,9 @@ func (r *recovery) restore(ctx context.Context, site string, order wire.Order) e
 		from = &guest.Map{Site: order.Site, Hosts: order.FromHosts}
 	}
 	plan := transfer.NewPlan(archive, contents.Volumes, from, scope.Guest)
+	if err := checkNamed(plan.Lost, order); err != nil {
+		return err
+	}
 	result := &wire.Restored{Objects: len(plan.Late), ObjectsTaken: contents.Attached}
 	if site != own {
 		if result.Notes, err = r.prepareGuest(ctx, order, plan); err != nil {
@@ -95,6 +101,21 @@ func (r *recovery) restore(ctx context.Context, site string, order wire.Order) e
 		result.Notes = append(result.Notes[:wire.MaxNotes-1], fmt.Sprintf("and %d more, which the log of %s has", more+1, r.cfg.Node))
 	}
 	return r.finish(ctx, site, order, result)
+}
+
+// unsavedError lists the claims that a backup lacks, and that the order does not allow to start empty.
+type unsavedError []string
+
+func (e unsavedError) Error() string {
+	return fmt.Sprintf("the backup lacks %s %s", prose.Pick(len(e), "claim", "claims"), prose.Some(e, 3))
+}
+
+func checkNamed(lost []string, order wire.Order) error {
+	unnamed := slices.DeleteFunc(slices.Clone(lost), func(claim string) bool { return slices.Contains(order.EmptyClaims, claim) })
+	if !order.NamesEmpty || len(unnamed) == 0 {
+		return nil
+	}
+	return remedy.Wrap(unsavedError(unnamed), "repeat the command with --empty-claim for each claim whose data may be lost")
 }
 
 // open returns the contents of the backup that an order names; nothing if it names none.

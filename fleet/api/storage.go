@@ -2,6 +2,7 @@ package api
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -22,6 +23,19 @@ type SiteStorage struct {
 	BackupSeconds int64 `json:"backupSeconds,omitempty"`
 	// BackupsAtHub is set if the site's backups go to the hub. Older sites do not report it.
 	BackupsAtHub bool `json:"backupsAtHub,omitempty"`
+	// LocalClaims are neither replicated nor expendable, so no backup has their data. Older sites do not report them.
+	LocalClaims []string `json:"localClaims,omitempty"`
+}
+
+// Lacks lists the claims whose data is needed and in no backup: the local ones, and the volumes that are unsaved.
+func (s *SiteStorage) Lacks(unsaved func(SiteVolume) bool) []string {
+	claims := slices.Clone(s.LocalClaims)
+	for _, v := range s.Volumes {
+		if !v.Expendable && unsaved(v) {
+			claims = append(claims, v.Claim)
+		}
+	}
+	return claims
 }
 
 // SiteVolume is one replicated volume.
@@ -45,6 +59,8 @@ type SiteVolume struct {
 	Problem string `json:"problem,omitempty"`
 	// Shortage says what the volume is running out of, and what to do.
 	Shortage string `json:"shortage,omitempty"`
+	// Expendable is set if the claim's data may be lost.
+	Expendable bool `json:"expendable,omitempty"`
 }
 
 // UsedPercent is how full the volume is. It rounds, because a site cuts the share to whole bytes.
@@ -90,12 +106,13 @@ func (s *SiteStatus) HasOrders(accepted int64) bool {
 func (s *SiteStatus) TakeStorage(r *wire.Report) {
 	switch reported := r.Storage; {
 	case reported == nil && !r.All:
-	case reported == nil || len(reported.Volumes) == 0:
+	case reported == nil || reported.Empty():
 		s.Storage = nil
 	default:
 		before := s.Storage
 		s.Storage = &SiteStorage{
 			Omitted: reported.Omitted, Problem: reported.Problem, BackupSeconds: reported.BackupSeconds, BackupsAtHub: reported.BackupsAtHub,
+			LocalClaims: slices.Clone(reported.LocalClaims),
 		}
 		for _, v := range reported.Volumes {
 			s.Storage.Volumes = append(s.Storage.Volumes, siteVolume(v))
@@ -106,6 +123,7 @@ func (s *SiteStatus) TakeStorage(r *wire.Report) {
 
 func siteVolume(v wire.Volume) SiteVolume {
 	out := SiteVolume{Claim: v.Claim, State: v.State, SizeBytes: v.SizeBytes, UsedBytes: v.UsedBytes, Problem: v.Problem, Shortage: v.Shortage}
+	out.Expendable = v.Expendable
 	for _, c := range v.Copies {
 		out.Copies = append(out.Copies, SiteVolumeCopy(c))
 	}
@@ -135,6 +153,10 @@ func (s *SiteStorage) Problems() (all []string) {
 		if v.Shortage != "" {
 			all = append(all, "volume "+v.Claim+" is "+v.Shortage)
 		}
+	}
+	if len(s.LocalClaims) > 0 {
+		all = append(all, "local claims are in no backup: "+strings.Join(s.LocalClaims, ", ")+
+			"; move each with `atoll volume migrate`, or annotate it with fleet.atoll.dev/local-data=accepted if its data may be lost")
 	}
 	return all
 }

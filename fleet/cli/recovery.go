@@ -24,7 +24,8 @@ func recoveryFlags(more ...cli.Flag) []cli.Flag {
 	return hubFlags(append(more,
 		&cli.StringFlag{Name: "key", Usage: "file with the owner's secret age key; it does not leave this machine", TakesFile: true},
 		&cli.StringFlag{Name: "before", Usage: "ignore backups after this time, such as 2026-03-01T08:00:00Z"},
-		&cli.BoolFlag{Name: "empty", Usage: "go ahead if there is no backup: the apps start without their data"},
+		&cli.BoolFlag{Name: "empty", Usage: "go ahead if the site has no intact backup; --empty-claim must still name each claim"},
+		&cli.StringSliceFlag{Name: "empty-claim", Usage: "go ahead without the data of the claim `NAMESPACE/NAME` if the backup lacks it; repeatable"},
 		cmdline.DryRun("check the request and the key, and change nothing"),
 		&cli.BoolFlag{Name: "cancel", Usage: "cancel the operation; no volume with data is deleted"},
 		cmdline.Timeout(0),
@@ -93,7 +94,7 @@ func siteFailback(s Streams) *cli.Command {
 func recoveryRequest(c *cli.Context, kind hubapi.RecoveryKind) (q hubapi.NewRecovery, err error) {
 	q = hubapi.NewRecovery{
 		Kind: kind, To: c.String("to"), NewNodes: c.Bool("new-nodes"), Skip: c.StringSlice("skip"),
-		Empty: c.Bool("empty"), LastBackup: c.Bool("last-backup"),
+		Empty: c.Bool("empty"), EmptyClaims: c.StringSlice("empty-claim"), LastBackup: c.Bool("last-backup"),
 	}
 	if text := c.String("before"); text != "" {
 		if q.Before, err = time.Parse(time.RFC3339, text); err != nil {

@@ -100,6 +100,9 @@ func (f *follower) follow(ctx context.Context, r hubapi.Recovery, timeout time.D
 	began, answered, shown := time.Now(), time.Now(), ""
 	for r.Phase != hubapi.Done {
 		f.warn(r)
+		if len(r.Unsaved) > 0 {
+			return r, unsavedClaims(r)
+		}
 		if r.Phase == hubapi.WaitingForKey && r.Recipient != "" {
 			if err := f.confirmPlainDisks(r); err != nil {
 				return r, err
@@ -130,6 +133,16 @@ func (f *follower) follow(ctx context.Context, r hubapi.Recovery, timeout time.D
 		}
 	}
 	return r, nil
+}
+
+// unsavedClaims is the refusal of a target that has opened the backup. The hub remembers the recovery's other options.
+func unsavedClaims(r hubapi.Recovery) error {
+	again := hubapi.NewRecovery{Kind: r.Kind, EmptyClaims: slices.Concat(r.EmptyClaims, r.Unsaved)}
+	if r.Kind == hubapi.Failover {
+		again.To = r.To
+	}
+	err := fmt.Errorf("the backup of %s lacks %s %s, so the %s waits", r.From, prose.Pick(len(r.Unsaved), "claim", "claims"), prose.Some(r.Unsaved, 5), r.Kind)
+	return remedy.Wrap(err, "to go ahead without that data: %s", again.Command(r.Site))
 }
 
 func recoveryLine(r hubapi.Recovery) string {

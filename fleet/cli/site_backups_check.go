@@ -26,7 +26,7 @@ func siteBackupsCheck(s Streams) *cli.Command {
 		ArgsUsage: "[SITE...]",
 		Description: "Without a name, all enrolled sites are checked. The hub does the same every hour. It compares names and sizes, and\n" +
 			"cannot read the content; `atoll backup verify` at the site does that. A site whose backup is damaged or missing is asked\n" +
-			"for a new one, and the exit code is 3.\n\n" +
+			"for a new one. A backup that lacks a claim is incomplete, unless the claim is expendable. In all three cases the exit code is 3.\n\n" +
 			"Examples:\n\n   atoll fleet site backups check\n   atoll fleet site backups check store-0421",
 		Flags: hubFlags(outputFlag(allFormats)),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
@@ -36,7 +36,7 @@ func siteBackupsCheck(s Streams) *cli.Command {
 			}
 			err := cmp.Or(printList(c, s, "SITE\tRESULT\tTAKEN\tOBJECTS\tSIZE\tDETAIL", checks, checkRow), failure)
 			if err == nil && slices.ContainsFunc(checks, func(one hubapi.BackupCheck) bool {
-				return one.State == hubapi.BackupDamaged || one.State == hubapi.BackupMissing
+				return one.State == hubapi.BackupDamaged || one.State == hubapi.BackupMissing || one.State == hubapi.BackupIncomplete
 			}) {
 				return term.ErrProblems
 			}

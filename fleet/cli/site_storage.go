@@ -30,8 +30,13 @@ func backupTime(t *metav1.Time) time.Time {
 
 // backupColumn is the age of the oldest of a site's last backups, which is what the site would lose.
 func backupColumn(s *api.SiteStorage) string {
-	if s == nil || len(s.Volumes) == 0 {
+	switch {
+	case s == nil, len(s.Volumes)+len(s.LocalClaims) == 0:
 		return ""
+	case len(s.LocalClaims) > 0 && s.BackupSeconds == 0:
+		return "off"
+	case len(s.LocalClaims) > 0:
+		return "incomplete"
 	}
 	oldest := slices.MinFunc(s.Volumes, func(a, b api.SiteVolume) int { return backupTime(a.LastBackup).Compare(backupTime(b.LastBackup)) })
 	if oldest.LastBackup == nil && oldest.MissingBackup != nil {

@@ -445,7 +445,7 @@ func (c *campaign) recoverOn(survivor *lab.Node) {
 	clear(c.hurt)
 }
 
-// awaitReportedBackups is needed after a claim's first backup: until the hub hears of one, a restore needs --empty.
+// awaitReportedBackups is needed after a claim's first backup: until the hub hears of one, a restore needs --empty-claim.
 func (c *campaign) awaitReportedBackups() {
 	eventually(c.t, time.Minute, "the hub knows a backup of each claim", func() error {
 		site, err := c.atHub()

@@ -3,16 +3,22 @@ package report
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
 	"sync"
 	"time"
 
+	appsclient "k8s.io/client-go/kubernetes/typed/apps/v1"
+	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/rest"
+
 	"github.com/atollhq/atoll/fleet/agent/message"
 	"github.com/atollhq/atoll/fleet/agent/pace"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/contract/volume/expendable"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/retry"
 )
@@ -21,6 +27,7 @@ import (
 // usage and the times of backups wait for Pace.Usage, so that a site reports about once for each round of backups.
 type Storage struct {
 	cfg     Config
+	claims  func(context.Context) (expendable.Claims, error)
 	changed func()
 	Missing chan struct{} // poked when the hub lacks the last backup
 
@@ -34,7 +41,18 @@ type Storage struct {
 
 // NewStorage returns a Storage that calls changed when there is something to report.
 func NewStorage(cfg Config, changed func()) *Storage {
-	return &Storage{cfg: cfg, changed: changed, Missing: make(chan struct{}, 1)}
+	claims := func(ctx context.Context) (expendable.Claims, error) { return ReadClaims(ctx, cfg.Kube) }
+	return &Storage{cfg: cfg, claims: claims, changed: changed, Missing: make(chan struct{}, 1)}
+}
+
+// ReadClaims makes its clients for each call; client-go shares their connections.
+func ReadClaims(ctx context.Context, kube *rest.Config) (expendable.Claims, error) {
+	core, coreErr := coreclient.NewForConfig(kube)
+	apps, appsErr := appsclient.NewForConfig(kube)
+	if err := errors.Join(coreErr, appsErr); err != nil {
+		return expendable.Claims{}, err
+	}
+	return expendable.Reader{Core: core, Apps: apps}.Read(ctx)
 }
 
 func (s *Storage) Run(ctx context.Context) {
@@ -61,13 +79,17 @@ func (s *Storage) Poll(ctx context.Context) {
 	if err == nil && s.cfg.Backups != nil {
 		backups, err = s.cfg.Backups.Status(ctx)
 	}
+	var claims expendable.Claims
+	if err == nil && s.claims != nil {
+		claims, err = s.claims(ctx)
+	}
 	if err != nil {
 		s.cfg.Log.Debug("the state of the volumes is not known", "err", err)
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.known, s.now, s.ticket = true, storageOf(volumes, backups, s.now), backups.Ticket
+	s.known, s.now, s.ticket = true, storageOf(volumes, claims, backups, s.now), backups.Ticket
 }
 
 func (s *Storage) CurrentTicket() []byte {
@@ -77,7 +99,7 @@ func (s *Storage) CurrentTicket() []byte {
 }
 
 // storageOf is the report on volumes. Usage stays as in the report before while it is near enough.
-func storageOf(volumes []volumeapi.Volume, backups volumeapi.BackupStatus, before wire.Storage) (out wire.Storage) {
+func storageOf(volumes []volumeapi.Volume, claims expendable.Claims, backups volumeapi.BackupStatus, before wire.Storage) (out wire.Storage) {
 	rank := func(v volumeapi.Volume) int {
 		if v.Shortage != nil && v.State != volumeapi.Unavailable {
 			return 1
@@ -88,13 +110,20 @@ func storageOf(volumes []volumeapi.Volume, backups volumeapi.BackupStatus, befor
 	slices.SortFunc(volumes, func(a, b volumeapi.Volume) int {
 		return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Claim, b.Claim))
 	})
-	if len(volumes) == 0 {
+	for _, claim := range claims.Needed {
+		replicated := slices.ContainsFunc(volumes, func(v volumeapi.Volume) bool { return v.Namespace+"/"+v.Claim == claim })
+		if !replicated && len(out.LocalClaims) < wire.MaxVolumes {
+			out.LocalClaims = append(out.LocalClaims, claim)
+		}
+	}
+	if len(volumes)+len(out.LocalClaims) == 0 {
 		return out
 	}
 	out.Omitted, out.BackupSeconds = max(0, len(volumes)-wire.MaxVolumes), int64(backups.Interval.Seconds())
 	out.BackupsAtHub = backups.AtHub
 	for _, v := range volumes[:len(volumes)-out.Omitted] {
 		one := wire.Volume{Claim: v.Namespace + "/" + v.Claim, State: v.Summary(), SizeBytes: v.SizeBytes}
+		one.Expendable = slices.Contains(claims.Expendable, one.Claim)
 		var told wire.Volume
 		if i := slices.IndexFunc(before.Volumes, func(b wire.Volume) bool { return b.Claim == one.Claim }); i >= 0 {
 			told = before.Volumes[i]
@@ -134,7 +163,7 @@ func (s *Storage) Unsent(ctx context.Context, everything bool) *wire.Storage {
 	defer s.mu.Unlock()
 	now := s.now
 	switch {
-	case everything && len(now.Volumes) > 0, !reflect.DeepEqual(statesOf(now), statesOf(s.sent)):
+	case everything && !now.Empty(), !reflect.DeepEqual(statesOf(now), statesOf(s.sent)):
 		return &now
 	case !reflect.DeepEqual(now, s.sent) && time.Since(s.sentAt) >= s.cfg.Pace.Usage:
 		return &now

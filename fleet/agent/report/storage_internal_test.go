@@ -2,12 +2,14 @@ package report
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/pace"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/contract/volume/expendable"
 )
 
 type fixedStorage struct {
@@ -74,5 +76,18 @@ func TestThresholdsOfUsageAreReportedAtOnce(t *testing.T) {
 		if got != step.reported {
 			t.Errorf("step %d, %+v: reported %d", i, step, got)
 		}
+	}
+}
+
+func TestLocalClaimsAreReported(t *testing.T) {
+	site, claims := &fixedStorage{}, expendable.Claims{Needed: []string{"shop/ledger"}, Expendable: []string{"shop/cache"}}
+	s := &Storage{cfg: Config{Volumes: site}, claims: func(context.Context) (expendable.Claims, error) { return claims, nil }}
+	if report := s.Unsent(t.Context(), true); report == nil || !slices.Equal(report.LocalClaims, claims.Needed) {
+		t.Errorf("without replicated volumes, the report is %+v", report)
+	}
+	site.volumes = []volumeapi.Volume{{Namespace: "shop", Claim: "cache"}, {Namespace: "shop", Claim: "ledger"}}
+	s.Poll(t.Context())
+	if report := s.Unsent(t.Context(), false); len(report.LocalClaims) > 0 || !report.Volumes[0].Expendable || report.Volumes[1].Expendable {
+		t.Errorf("after a migration, the report is %+v", report)
 	}
 }

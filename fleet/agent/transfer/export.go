@@ -40,6 +40,8 @@ type Archive struct {
 	Guests []string `json:"guests,omitempty"`
 	// Releases are by guest, and the site's own are under "". An archive of an older binary has nil.
 	Releases map[string][]AppReleases `json:"releases,omitempty"`
+	// Expendable are the claims that may come back empty, as NAMESPACE/NAME. An archive of 0.6 or before names none.
+	Expendable []string `json:"expendable,omitempty"`
 }
 
 // DecodeArchive reads what Export has written. No data is an empty archive.
@@ -68,15 +70,13 @@ func transient(kind schema.GroupKind) bool {
 	return kind == schema.GroupKind{Group: "batch", Kind: "Job"}
 }
 
-// Export returns the encoded Archive of a cluster that hosts these guests.
-func Export(ctx context.Context, c client.Client, d discovery.ServerResourcesInterface, guests []string,
-	releases map[string][]AppReleases,
-) ([]byte, error) {
+// Export adds a cluster's objects and names to an archive, and returns it encoded.
+func Export(ctx context.Context, c client.Client, d discovery.ServerResourcesInterface, archive Archive) ([]byte, error) {
 	lists, err := d.ServerPreferredResources()
 	if err != nil && !discovery.IsGroupDiscoveryFailedError(err) { // an aggregated API that is down keeps its own objects
 		return nil, fmt.Errorf("list the kinds of the site's API: %w", err)
 	}
-	archive, names, used := Archive{Guests: guests, Releases: releases}, &guest.Map{}, map[string]bool{}
+	names, used := &guest.Map{}, map[string]bool{}
 	var definitions []*unstructured.Unstructured
 	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list", "create"}}, lists) {
 		for _, resource := range list.APIResources {

@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/internal/contract/appcert"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/contract/volume/expendable"
 )
 
 // Plan is what a restore creates, under the names of the target.
@@ -24,6 +25,8 @@ type Plan struct {
 	Claims      []Claim
 	// Unsaved are the claims that have no backup, as NAMESPACE/NAME.
 	Unsaved []string
+	// Lost are those of them that are not expendable, under their names at home.
+	Lost []string
 	// Names are the site's namespaces and Services, for guest.Map.
 	Names []string
 }
@@ -51,11 +54,14 @@ func NewPlan(archive *Archive, volumes []volumeapi.VolumeBackup, from, to *guest
 		}
 	}
 	to.Add(p.Names)
-	claims := map[string]*unstructured.Unstructured{}
+	claims, needed := map[string]*unstructured.Unstructured{}, map[*unstructured.Unstructured]string{}
 	for _, manifest := range archive.Objects {
 		o := &unstructured.Unstructured{Object: manifest}
 		if !belongs(o, source, to != nil) {
 			continue
+		}
+		if is(o, "PersistentVolumeClaim") && !expendable.Marked(o) && !slices.Contains(archive.Expendable, o.GetNamespace()+"/"+o.GetName()) {
+			needed[o] = home(o.GetNamespace()) + "/" + o.GetName()
 		}
 		stored := isGenerated(o) || isIngressCA(o)
 		unstructured.RemoveNestedField(manifest, "metadata", "labels", guest.Label)
@@ -85,11 +91,15 @@ func NewPlan(archive *Archive, volumes []volumeapi.VolumeBackup, from, to *guest
 	}
 	for name, o := range claims {
 		p.Unsaved = append(p.Unsaved, name)
+		if atHome, ok := needed[o]; ok {
+			p.Lost = append(p.Lost, atHome)
+		}
 		if o.GetLabels()[labelApp] == "" { // no app would create it
 			p.Late = append(p.Late, o)
 		}
 	}
 	slices.Sort(p.Unsaved)
+	slices.Sort(p.Lost)
 	p.Namespaces = slices.Compact(slices.Sorted(slices.Values(p.Namespaces)))
 	// Admission comes last: its webhooks have no pods yet, and would refuse whatever follows.
 	slices.SortStableFunc(p.Late, func(a, b *unstructured.Unstructured) int { return cmp.Compare(lateness(a), lateness(b)) })

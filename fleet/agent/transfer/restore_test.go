@@ -87,6 +87,23 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+func TestPlanNamesLostClaimsAsAtHome(t *testing.T) {
+	archive := &Archive{Guests: []string{"oslo"}, Expendable: []string{"shop--oslo/cache"}}
+	for _, name := range []string{"cache", "ledger", "saved"} {
+		o := &unstructured.Unstructured{}
+		o.SetAPIVersion("v1")
+		o.SetKind("PersistentVolumeClaim")
+		o.SetNamespace("shop--oslo")
+		o.SetName(name)
+		archive.Objects = append(archive.Objects, o.Object)
+	}
+	saved := []volumeapi.VolumeBackup{{Namespace: "shop--oslo", Claim: "saved"}}
+	plan := NewPlan(archive, saved, &guest.Map{Site: "oslo"}, &guest.Map{Site: "oslo"})
+	if got := fmt.Sprint(plan.Lost, plan.Unsaved); got != "[shop/ledger] [shop--oslo/cache shop--oslo/ledger]" {
+		t.Errorf("lost and unsaved are %s", got)
+	}
+}
+
 func FuzzArchive(f *testing.F) {
 	f.Add([]byte(`{"objects":[{"apiVersion":"v1","kind":"Secret","metadata":{"namespace":"a--b"},"data":{"k":"YQ=="}},null],"names":["s.a--b"]}`))
 	f.Fuzz(func(_ *testing.T, data []byte) {

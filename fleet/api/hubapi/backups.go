@@ -7,11 +7,12 @@ type BackupState string
 
 // The results of a check.
 const (
-	BackupComplete  BackupState = "complete"  // every object is in the store and has its size
-	BackupDamaged   BackupState = "damaged"   // an object is missing or has another size
-	BackupMissing   BackupState = "missing"   // the site reports a newer backup than the hub has
-	BackupUnchecked BackupState = "unchecked" // the backup has no inventory that this hub can read
-	BackupNone      BackupState = "none"      // the hub has no backup, and knows of none that it should have
+	BackupComplete   BackupState = "complete"   // every object is in the store and has its size, and no claim is left out
+	BackupIncomplete BackupState = "incomplete" // the backup is intact, and lacks a claim that is not expendable
+	BackupDamaged    BackupState = "damaged"    // an object is missing or has another size
+	BackupMissing    BackupState = "missing"    // the site reports a newer backup than the hub has
+	BackupUnchecked  BackupState = "unchecked"  // the backup has no inventory that this hub can read
+	BackupNone       BackupState = "none"       // the hub has no backup, and knows of none that it should have
 )
 
 // DamagedBackupProblem begins the SiteStorage.Problem of a site whose newest backup is damaged.
@@ -21,7 +22,7 @@ const DamagedBackupProblem = "backups: the newest backup at the hub is damaged"
 type BackupCheck struct {
 	Site  string      `json:"site"`
 	State BackupState `json:"state"`
-	// Detail gives the reason for any state but complete, and for that one names the volumes which the backup lacks.
+	// Detail gives the reason for any state but complete.
 	Detail string `json:"detail,omitempty"`
 	// Backup is REPOSITORY/NAME, and Taken its time by the site's clock.
 	Backup string    `json:"backup,omitempty"`

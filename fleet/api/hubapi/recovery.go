@@ -1,6 +1,9 @@
 package hubapi
 
 import (
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
@@ -45,11 +48,39 @@ type NewRecovery struct {
 	Before time.Time         `json:"before,omitzero"`
 	Hosts  map[string]string `json:"hosts,omitempty"` // see wire.Order
 	Skip   []string          `json:"skip,omitempty"`
-	// Empty accepts that there is no backup. LastBackup accepts the loss of what a host has written since its last one.
+	// EmptyClaims may come back without their data if the backup lacks them. Each is NAMESPACE/NAME, as at the site itself.
+	EmptyClaims []string `json:"emptyClaims,omitempty"`
+	// Empty accepts that there is no intact backup. LastBackup accepts the loss of what a host has written since its last one.
 	Empty      bool `json:"empty,omitempty"`
 	LastBackup bool `json:"lastBackup,omitempty"`
 	// Repository is the one at the hub that the recovery's ticket opens, which the caller has learned from a dry run.
 	Repository string `json:"repository,omitempty"`
+}
+
+// Command returns the command line that makes the request.
+func (q NewRecovery) Command(site string) string {
+	words := []string{"atoll fleet site", string(q.Kind), site}
+	flag := func(set bool, flag ...string) {
+		if set {
+			words = append(words, flag...)
+		}
+	}
+	flag(q.To != "", "--to", q.To)
+	flag(true, "--key", "FILE")
+	flag(q.NewNodes && q.Kind == Failback, "--new-nodes")
+	flag(q.LastBackup, "--last-backup")
+	flag(!q.Before.IsZero(), "--before", q.Before.UTC().Format(time.RFC3339))
+	for _, old := range slices.Sorted(maps.Keys(q.Hosts)) {
+		flag(true, "--host", "'"+strings.TrimPrefix(old+"="+q.Hosts[old], "=")+"'")
+	}
+	for _, app := range q.Skip {
+		flag(true, "--skip", app)
+	}
+	flag(q.Empty, "--empty")
+	for _, claim := range q.EmptyClaims {
+		flag(true, "--empty-claim", claim)
+	}
+	return strings.Join(words, " ")
 }
 
 // Recovery moves the apps and data of one site, from the place where they ran to the place where they are to run.
@@ -69,6 +100,10 @@ type Recovery struct {
 	Before time.Time         `json:"before,omitzero"`
 	Hosts  map[string]string `json:"hosts,omitempty"`
 	Skip   []string          `json:"skip,omitempty"`
+	// EmptyClaims are those of the request. Unsaved are further claims that the target has found the backup to lack: it
+	// restores nothing until the request is repeated with those among its EmptyClaims.
+	EmptyClaims []string `json:"emptyClaims,omitempty"`
+	Unsaved     []string `json:"unsaved,omitempty"`
 	// Complete is set if the source has stopped and made a last backup, so that nothing was lost.
 	Complete bool           `json:"complete,omitempty"`
 	Restored *wire.Restored `json:"restored,omitempty"`

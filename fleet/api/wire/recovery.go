@@ -19,11 +19,12 @@ const (
 
 // Limits of the recovery documents.
 const (
-	MaxRecovery   = 1 << 20  // bytes of a RecoveryReport, and of the envelope of Orders
-	MaxTicket     = 16 << 10 // bytes
-	MaxOrders     = 16       // a site's own, and one for each guest
-	MaxNotes      = 20
-	MaxRolledBack = 64
+	MaxRecovery    = 1 << 20  // bytes of a RecoveryReport, and of the envelope of Orders
+	MaxTicket      = 16 << 10 // bytes
+	MaxOrders      = 16       // a site's own, and one for each guest
+	MaxNotes       = 20
+	MaxRolledBack  = 64
+	MaxEmptyClaims = 128
 )
 
 // Action is what a site does with the apps of one site, which may be itself. An unknown action counts as ActionStop.
@@ -67,6 +68,10 @@ type Order struct {
 	Skip      []string          `json:"skip,omitempty"` // apps of a guest that do not run
 	// RolledBack are the assigned releases that had failed where the apps ran. A restore does not start them.
 	RolledBack []RolledBack `json:"rolledBack,omitempty"`
+	// NamesEmpty makes a restore refuse a backup that lacks a claim, unless the claim is expendable or in EmptyClaims,
+	// under its name at home. A hub of 0.6 cannot name claims, and sets neither.
+	NamesEmpty  bool     `json:"namesEmpty,omitempty"`
+	EmptyClaims []string `json:"emptyClaims,omitempty"`
 }
 
 // RolledBack is a release of one app that has failed at a site.
@@ -111,6 +116,8 @@ type OrderProgress struct {
 	Done   bool   `json:"done,omitempty"` // for ActionRun: all apps run; Text names those that are behind
 	Text   string `json:"text,omitempty"` // what the site is doing, or why that fails
 	Failed bool   `json:"failed,omitempty"`
+	// Unsaved are the claims for which ActionRestore is refused; see Order.NamesEmpty.
+	Unsaved []string `json:"unsaved,omitempty"`
 	// Restored is set once ActionRestore is done.
 	Restored *Restored `json:"restored,omitempty"`
 }
@@ -142,7 +149,7 @@ func (r *RecoveryReport) Check() error {
 		if !ValidName(p.ID) || !ValidName(p.Site) {
 			return fmt.Errorf("invalid progress of recovery %q", clip(p.ID))
 		}
-		p.Text = OneLine(p.Text)
+		p.Text, p.Unsaved = OneLine(p.Text), cleanClaims(p.Unsaved)
 		if p.Restored == nil {
 			continue
 		}

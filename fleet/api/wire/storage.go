@@ -3,6 +3,8 @@ package wire
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -12,7 +14,7 @@ const (
 	MaxCopies  = 8
 )
 
-// Storage is a site's replicated volumes and their backups. A site without volumes never sends one.
+// Storage is a site's claims and their backups. A site without data never sends one.
 type Storage struct {
 	Volumes []Volume `json:"volumes,omitempty"`
 	Omitted int      `json:"omitted,omitempty"`
@@ -22,7 +24,12 @@ type Storage struct {
 	BackupSeconds int64 `json:"backupSeconds,omitempty"`
 	// BackupsAtHub is set if the hub is the destination, and can verify Volume.LastBackup.
 	BackupsAtHub bool `json:"backupsAtHub,omitempty"`
+	// LocalClaims are neither replicated nor expendable, so no backup has their data. At most MaxVolumes are listed.
+	LocalClaims []string `json:"localClaims,omitempty"`
 }
+
+// Empty reports whether the site has no claim to report.
+func (s *Storage) Empty() bool { return len(s.Volumes)+len(s.LocalClaims) == 0 }
 
 // Volume is one replicated volume. States are those of `atoll volume list`; a hub passes on the ones it does not know.
 type Volume struct {
@@ -36,6 +43,8 @@ type Volume struct {
 	Problem string `json:"problem,omitempty"`
 	// Shortage says what the volume is running out of, as "[nearly ]full: CAUSE; REMEDY".
 	Shortage string `json:"shortage,omitempty"`
+	// Expendable is set if the claim's data may be lost.
+	Expendable bool `json:"expendable,omitempty"`
 }
 
 // VolumeCopy is one node's copy of a Volume.
@@ -52,7 +61,7 @@ func (s *Storage) check() error {
 	if len(s.Volumes) > MaxVolumes || s.Omitted < 0 || s.BackupSeconds < 0 {
 		return errors.New("report: invalid list of volumes")
 	}
-	s.Problem = OneLine(s.Problem)
+	s.Problem, s.LocalClaims = OneLine(s.Problem), cleanClaims(s.LocalClaims)
 	for i := range s.Volumes {
 		v := &s.Volumes[i]
 		v.Claim, v.State = OneLine(v.Claim), clip(OneLine(v.State))
@@ -65,4 +74,15 @@ func (s *Storage) check() error {
 		}
 	}
 	return nil
+}
+
+// ValidClaim reports whether text is NAMESPACE/NAME. Such a text is safe in a command that a person pastes.
+func ValidClaim(text string) bool {
+	namespace, name, _ := strings.Cut(text, "/")
+	const alphabet = "abcdefghijklmnopqrstuvwxyz0123456789-."
+	return namespace != "" && name != "" && len(namespace) <= 63 && len(name) <= 253 && strings.Trim(namespace+name, alphabet) == ""
+}
+
+func cleanClaims(claims []string) []string {
+	return slices.DeleteFunc(claims[:min(len(claims), MaxVolumes)], func(claim string) bool { return !ValidClaim(claim) })
 }

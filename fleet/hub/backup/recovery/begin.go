@@ -57,6 +57,13 @@ func (s *Service) begin(ctx context.Context, name, by string, q hubapi.NewRecove
 	if err != nil || r == last {
 		return r, err
 	}
+	source, err := s.site(ctx, r.From)
+	if err == nil {
+		err = r.checkClaims(q, source, last != nil && last.underWay())
+	}
+	if err != nil {
+		return nil, err
+	}
 	if q.DryRun {
 		r.ID = ""
 		return r, nil
@@ -66,7 +73,8 @@ func (s *Service) begin(ctx context.Context, name, by string, q hubapi.NewRecove
 	}
 	err = change(ctx, s.store, kindActive, name, func(*record) (*record, error) { return r, nil })
 	if err == nil {
-		s.cfg.Audit("site."+string(r.Kind), by, "site", name, "id", r.ID, "from", r.From, "to", r.To, "backup", len(r.Ticket) > 0)
+		s.cfg.Audit("site."+string(r.Kind), by, "site", name, "id", r.ID, "from", r.From, "to", r.To, "backup", len(r.Ticket) > 0,
+			"emptyClaims", strings.Join(r.EmptyClaims, ","))
 		err = s.advanceAll(ctx)
 	}
 	// The token comes last: blank nodes must find the status that makes them ask for orders.
@@ -87,13 +95,13 @@ func (s *Service) draft(ctx context.Context, name, by string, last *record, q hu
 	if err != nil {
 		return nil, err
 	}
-	underWay := last != nil && !last.arrived() && !last.ended()
+	underWay := last != nil && last.underWay()
 	same := last != nil && last.Kind == q.Kind && last.To == cmp.Or(q.To, name) && last.Phase != hubapi.Cancelled
 	if underWay && same {
 		q = withOptionsOf(last, q)
 	}
 	r := newRecord(q.Kind, name, by)
-	r.Before, r.Skip = q.Before, q.Skip
+	r.Before, r.Skip, r.EmptyClaims = q.Before, q.Skip, q.EmptyClaims
 	if q.Kind == hubapi.Failover {
 		r.To, r.Hosts = q.To, map[string]string{"": guest.DefaultHost(name)}
 		maps.Copy(r.Hosts, q.Hosts)
@@ -163,13 +171,15 @@ func withOptionsOf(last *record, q hubapi.NewRecovery) hubapi.NewRecovery {
 	if len(q.Skip) == 0 {
 		q.Skip = last.Skip
 	}
+	q.EmptyClaims = slices.Compact(slices.Sorted(slices.Values(slices.Concat(last.EmptyClaims, q.EmptyClaims))))
 	q.Empty, q.NewNodes = true, q.NewNodes || last.OldKey != ""
 	return q
 }
 
 // changes reports whether a repeated request asks for something else.
 func changes(last, r *record, q hubapi.NewRecovery) bool {
-	return (q.Token != "" && !last.arrived()) || (q.LastBackup && last.Handover && !last.Complete && !last.arrived()) ||
+	moreEmpty := slices.ContainsFunc(q.EmptyClaims, func(claim string) bool { return !slices.Contains(last.EmptyClaims, claim) })
+	return ((q.Token != "" || moreEmpty) && !last.arrived()) || (q.LastBackup && last.Handover && !last.Complete && !last.arrived()) ||
 		(!q.Before.IsZero() && !q.Before.Equal(last.Before)) ||
 		(len(q.Hosts) > 0 && !maps.Equal(r.Hosts, last.Hosts)) || (len(q.Skip) > 0 && !slices.Equal(q.Skip, last.Skip))
 }

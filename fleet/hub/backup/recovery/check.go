@@ -46,6 +46,13 @@ func checkRequest(name string, q hubapi.NewRecovery) error {
 		return remedy.Wrap(errors.New("a failover needs another site as its host"), "add --to SITE")
 	case len(q.Hosts) > maxHosts || len(q.Skip) > wire.MaxApps:
 		return fmt.Errorf("a failover takes at most %d host names and %d apps to skip", maxHosts, wire.MaxApps)
+	case len(q.EmptyClaims) > wire.MaxEmptyClaims:
+		return fmt.Errorf("a %s takes at most %d empty claims", q.Kind, wire.MaxEmptyClaims)
+	}
+	for _, claim := range q.EmptyClaims {
+		if !wire.ValidClaim(claim) {
+			return remedy.Wrap(fmt.Errorf("%q is not a claim", wire.OneLine(claim)), "write --empty-claim NAMESPACE/NAME")
+		}
 	}
 	seen := map[string]bool{}
 	for _, host := range q.Hosts {
@@ -87,39 +94,19 @@ func (s *Service) check(ctx context.Context, r *record, q hubapi.NewRecovery, so
 	case source.capability < wire.CapabilityVolumes && r.From == r.Site:
 		return refuse(fmt.Errorf("%s runs atoll 0.1, which has no backups and would not stop its apps", r.From),
 			"upgrade atoll on %s; a site that is lost already can only be restored from its snapshot, with `atoll snapshot restore`", r.From)
-	case len(r.Ticket) == 0 && !q.Empty:
-		return refuse(fmt.Errorf("the hub knows no backup of %s", r.From),
-			"turn on spec.backups in the SiteSettings of %s and wait for a backup, or add --empty to start the apps without their data", r.From)
 	case r.From != r.Site && !source.connected && !r.Complete && !q.LastBackup && q.Before.IsZero():
 		return refuse(fmt.Errorf("%s, which runs the apps of %s, is not connected", r.From, r.Site),
 			"wait for it, or add --last-backup to give up what it has written since its last backup")
-	case r.unsaved(source) != "" && !r.Handover && !r.Complete && !q.Empty:
+	case len(r.Ticket) > 0 && r.lacksReported(source.storage) && !q.Empty:
 		if problem := source.storage.Problem; saysDamaged(problem) {
 			cause, _, _ := strings.Cut(strings.TrimPrefix(problem, "backups: "), ";")
 			return refuse(fmt.Errorf("%s has no complete backup: %s", r.From, cause), repairOrTry)
 		}
-		if !source.storage.MissingBackup().IsZero() {
-			return notStored(r.From, "add --empty")
-		}
-		return refuse(fmt.Errorf("%s has reported no backup of claim %s", r.From, r.unsaved(source)), "add --empty to start that claim without its data")
+		return notStored(r.From, "add --empty")
 	case r.Phase == hubapi.WaitingForNodes:
 		return nil
 	}
 	return s.checkTarget(ctx, r, records)
-}
-
-// unsaved names a volume of the site's apps that is newer than the source's last backup, or returns "".
-func (r *record) unsaved(source site) string {
-	if source.storage == nil {
-		return ""
-	}
-	for _, v := range source.storage.Volumes {
-		namespace, _, _ := strings.Cut(v.Claim, "/")
-		if v.LastBackup == nil && (r.From == r.Site || (&guest.Map{Site: r.Site}).Has(namespace)) {
-			return v.Claim
-		}
-	}
-	return ""
 }
 
 func notRunByAtoll(name string) error {

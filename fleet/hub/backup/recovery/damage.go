@@ -81,19 +81,13 @@ func withReport(check hubapi.BackupCheck, st *api.SiteStatus) hubapi.BackupCheck
 		check.State, check.Detail = hubapi.BackupMissing, "the hub lacks the site's backup of "+missing.UTC().Format(time.RFC3339)
 	} else if st.Storage.BackupSeconds > 0 && !st.Storage.BackupsAtHub && check.State != hubapi.BackupUnchecked {
 		check.State, check.Detail = hubapi.BackupUnchecked, "the site does not report that its backups go to the hub"
-	} else if claims := neverBackedUp(st.Storage); len(claims) > 0 && check.State == hubapi.BackupComplete {
-		check.Detail = "the site reports no backup yet of " + prose.Some(claims, 3) + "; the next one includes new volumes"
-	}
-	return check
-}
-
-func neverBackedUp(storage *api.SiteStorage) (claims []string) {
-	for _, v := range storage.Volumes {
-		if v.LastBackup == nil {
-			claims = append(claims, v.Claim)
+	} else if claims := st.Storage.Lacks(neverBackedUp); len(claims) > 0 && check.State == hubapi.BackupComplete {
+		check.State, check.Detail = hubapi.BackupIncomplete, "the backup lacks "+prose.Some(claims, 3)+"; the next one includes new volumes"
+		if len(st.Storage.LocalClaims) > 0 {
+			check.Detail = "the backup lacks " + prose.Some(claims, 3) + "; move local claims with `atoll volume migrate` at the site"
 		}
 	}
-	return claims
+	return check
 }
 
 // checkComplete refuses a restore that would fail halfway, when blank nodes are installed and the shop is waiting.

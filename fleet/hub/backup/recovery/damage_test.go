@@ -87,6 +87,8 @@ func TestARestoreRefusesADamagedBackup(t *testing.T) {
 	w.auditAfter(0)
 	w.refuses(q, "has no complete backup")
 	q.Empty = true
+	w.refuses(q, "--empty --empty-claim shop/data")
+	q.EmptyClaims = []string{"shop/data"}
 	if r := w.begin(q); len(r.Ticket) == 0 {
 		t.Error("with --empty, nothing would be restored")
 	}

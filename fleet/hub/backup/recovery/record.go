@@ -53,6 +53,8 @@ type site struct {
 // arrived reports whether the apps' data is at the target.
 func (r *record) arrived() bool { return r.Phase == hubapi.Starting || r.Phase == hubapi.Done }
 
+func (r *record) underWay() bool { return !r.arrived() && !r.ended() }
+
 // ended reports whether no site has anything left to do for the record.
 func (r *record) ended() bool {
 	return r.Phase == hubapi.Cancelled || (r.Phase == hubapi.Done && r.To == r.Site && !r.removes())
@@ -72,7 +74,9 @@ func (r *record) sites() []string {
 	return slices.Compact(slices.Sorted(slices.Values([]string{r.Site, r.From, r.To})))
 }
 
-func (r *record) enter(phase hubapi.RecoveryPhase) { r.Phase, r.Text, r.Failing = phase, "", false }
+func (r *record) enter(phase hubapi.RecoveryPhase) {
+	r.Phase, r.Text, r.Failing, r.Unsaved = phase, "", false, nil
+}
 
 // advance takes the steps that depend on the sites' state and not on their reports.
 func (r *record) advance(source, target site, now time.Time) {
@@ -124,7 +128,7 @@ func (r *record) take(from string, p wire.OrderProgress, source, target site, no
 		}
 		return
 	}
-	r.Text, r.Failing = p.Text, p.Failed
+	r.Text, r.Failing, r.Unsaved = p.Text, p.Failed, p.Unsaved
 	switch {
 	case !p.Done:
 		r.Healthy = time.Time{}
@@ -155,6 +159,7 @@ func (r *record) orderFor(name, key string) (wire.Order, bool) {
 	case name == r.To && r.Phase == hubapi.Restoring:
 		order.Action, order.From, order.FromHosts = wire.ActionRestore, r.From, r.FromHosts
 		order.Ticket, order.Before, order.RolledBack = r.Key, r.Before, r.RolledBack
+		order.NamesEmpty, order.EmptyClaims = true, r.EmptyClaims
 	case name == r.To && r.arrived():
 		order.Action = wire.ActionRun
 		return order, name != r.Site || r.Phase != hubapi.Done

@@ -403,7 +403,7 @@ func TestRefusals(t *testing.T) {
 		"no admin grant for site b":    {func(w *world) { w.failOver(); w.denied = "b" }, failback},
 		"no admin grant for site c":    {func(w *world) { w.denied = "c" }, hubapi.NewRecovery{Kind: hubapi.Failover, To: "c"}},
 		"both need port 9100/TCP":      {func(w *world) { w.assign("a", "LoadBalancer"); w.assign("b", "LoadBalancer") }, toB},
-		"add --empty":                  {func(w *world) { w.must(w.rows.DeleteObject(w.t.Context(), "backup-tickets", "a")) }, toB},
+		"--key FILE --empty":           {func(w *world) { w.must(w.rows.DeleteObject(w.t.Context(), "backup-tickets", "a")) }, toB},
 		"no backup of claim shop/data": {func(w *world) {
 			w.lose("a")
 			w.set("a", func(s *api.SiteStatus) { s.Storage = &api.SiteStorage{Volumes: []api.SiteVolume{{Claim: "shop/data"}}} })

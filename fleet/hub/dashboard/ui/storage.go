@@ -14,6 +14,7 @@ func storageView(s *api.SiteStorage) *dashboard.Storage {
 		return nil
 	}
 	out := &dashboard.Storage{Omitted: s.Omitted, Problem: strings.Join(s.Problems(), "; "), BackupSeconds: s.BackupSeconds}
+	out.Volumes = []dashboard.Volume{} // a site may have only local claims
 	for _, v := range s.Volumes {
 		view := dashboard.Volume{Claim: v.Claim, State: v.State, Size: volumeSize(v.SizeBytes), LastBackup: timeView(v.LastBackup)}
 		if v.UsedBytes > 0 {

@@ -1424,6 +1424,21 @@ func schema_atollhq_atoll_fleet_api_SiteStorage(ref common.ReferenceCallback) co
 							Format:      "",
 						},
 					},
+					"localClaims": {
+						SchemaProps: spec.SchemaProps{
+							Description: "LocalClaims are neither replicated nor expendable, so no backup has their data. Older sites do not report them.",
+							Type:        []string{"array"},
+							Items: &spec.SchemaOrArray{
+								Schema: &spec.Schema{
+									SchemaProps: spec.SchemaProps{
+										Default: "",
+										Type:    []string{"string"},
+										Format:  "",
+									},
+								},
+							},
+						},
+					},
 				},
 			},
 		},
@@ -1647,6 +1662,13 @@ func schema_atollhq_atoll_fleet_api_SiteVolume(ref common.ReferenceCallback) com
 						SchemaProps: spec.SchemaProps{
 							Description: "Shortage says what the volume is running out of, and what to do.",
 							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
+					"expendable": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Expendable is set if the claim's data may be lost.",
+							Type:        []string{"boolean"},
 							Format:      "",
 						},
 					},
