@@ -32,8 +32,8 @@ func TestAppImport(t *testing.T) {
 	expect(1, "--hub-recipient", "app", "import", shop, "--dir", dir, "--kubeconfig", filepath.Join(root, "missing"))
 	expect(3, "services.debug.ulimits", "app", "import", shop, "--dir", dir, "--profile", "debug")
 	expect(3, "a token of GitHub", "app", "import", withToken, "--dir", dir)
-	if entries := checktest.Must(os.ReadDir(filepath.Dir(dir))); len(entries) != 1 {
-		t.Fatalf("refused imports have left files beside the sample app: %v", entries)
+	if entries := checktest.Must(os.ReadDir(filepath.Dir(dir))); len(entries) != 2 {
+		t.Fatalf("refused imports have left files beside the apps of init: %v", entries)
 	}
 	expect(0, "service-app.yaml", "app", "import", shop, "--dir", dir, "--hub-recipient", key)
 	expect(0, "No problems found", "plan", root)

@@ -24,6 +24,8 @@ func fleetInit(s Streams) *cli.Command {
 		Description: "Writes fleet.yaml, a sample app, a file for sites and the schemas into DIR, by default the current\n" +
 			"directory. It overwrites nothing and contacts no hub. With --connect, DIR also becomes a Git working copy with the\n" +
 			"remote hub, ready for git push. For a hub that already has commits, use `atoll fleet clone`.\n\n" +
+			"The app settings turns on the sites' backups. They are encrypted to the key in ~/.config/atoll/owner.txt, which is made\n" +
+			"if it is missing.\n\n" +
 			"Examples:\n\n   atoll fleet init --connect my-fleet\n   atoll fleet init --schemas .\n   atoll fleet init --renovate .\n" +
 			"   atoll fleet init --team loyalty loyalty-apps",
 		Flags: []cli.Flag{
@@ -32,6 +34,7 @@ func fleetInit(s Streams) *cli.Command {
 			&cli.StringFlag{Name: "team", Usage: "the directory is the repository of this `TEAM`, which holds only apps"},
 			&cli.StringFlag{Name: "namespace", Usage: "with --team: the sample app's `NAMESPACE`, by default the team's name"},
 			&cli.BoolFlag{Name: "connect", Usage: "set up Git to push to the hub of your login; in a directory with files, do only that"},
+			&cli.StringFlag{Name: "backup-recipient", Usage: "encrypt the sites' backups to this age public `KEY`, and make no key"},
 			hubKubeconfigFlag(),
 		},
 		Action: func(c *cli.Context) error {
@@ -55,7 +58,7 @@ func fleetInit(s Streams) *cli.Command {
 				}
 				return connectDirectory(c, s, remote, dir)
 			}
-			names, next, err := initDirectory(c, dir)
+			names, next, err := initDirectory(c, s, dir)
 			if err != nil {
 				return err
 			}
@@ -105,6 +108,8 @@ func checkInitArguments(c *cli.Context) error {
 		return remedy.Wrap(errors.New("more than one directory is named"), "atoll fleet init my-fleet")
 	case c.Bool("schemas") && c.Bool("renovate"):
 		return remedy.Wrap(errors.New("--schemas and --renovate each write only their own files"), "run the command once for each")
+	case c.IsSet("backup-recipient") && (c.IsSet("team") || c.Bool("schemas") || c.Bool("renovate")):
+		return remedy.Wrap(errors.New("--backup-recipient is for a new fleet repository"), "set spec.backups.recipients in the fleet's SiteSettings")
 	case c.IsSet("namespace") && (!c.IsSet("team") || c.Bool("schemas") || c.Bool("renovate")):
 		return remedy.Wrap(errors.New("--namespace is for the sample app of a team's new repository"), "atoll fleet init --team TEAM --namespace NAMESPACE")
 	}
@@ -112,7 +117,7 @@ func checkInitArguments(c *cli.Context) error {
 }
 
 // initDirectory returns the names of the files that it has written, and the user's next step.
-func initDirectory(c *cli.Context, dir string) (names []string, next string, err error) {
+func initDirectory(c *cli.Context, s Streams, dir string) (names []string, next string, err error) {
 	const addApp = "add your app under apps/, check it with `atoll fleet plan %s`, commit, and push to the hub."
 	switch team := c.String("team"); {
 	case c.Bool("schemas"):
@@ -124,7 +129,7 @@ func initDirectory(c *cli.Context, dir string) (names []string, next string, err
 		names, err = scaffold.InitTeam(dir, team, cmp.Or(c.String("namespace"), team))
 		next = fmt.Sprintf(addApp, "--hub --team "+team+" "+dir)
 	default:
-		names, err = scaffold.Init(dir)
+		names, err = scaffold.Init(dir, func() (string, error) { return ownerRecipient(s.Err, c.String("backup-recipient")) })
 		next = fmt.Sprintf(addApp, dir)
 	}
 	return names, next, err

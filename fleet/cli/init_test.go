@@ -1,11 +1,15 @@
 package cli_test
 
 import (
+	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"filippo.io/age"
 
 	"github.com/atollhq/atoll/fleet/internal/skew"
 	"github.com/atollhq/atoll/internal/checktest"
@@ -52,6 +56,10 @@ func TestInit(t *testing.T) {
 		write(name, example.ReplaceAllString(read(name), "$1"))
 	}
 	expect(0, "hello", "plan", dir)
+	write("apps/settings/settings.yaml", read("apps/settings/settings.yaml")+"  trade:\n    servers: 1\n") // as the tutorial appends
+	expect(0, "settings", "plan", dir)
+	write("apps/settings/settings.yaml", "apiVersion: atoll.dev/v1\nkind: SiteSettings\nmetadata: {name: atoll, annotations: {fleet.atoll.dev/backups: declined}}\nspec: {}\n")
+	expect(0, "settings", "plan", dir)
 
 	edited, schema := read("fleet.yaml"), read(".atoll/app.schema.json")
 	write(".atoll/app.schema.json", "{}")
@@ -59,5 +67,36 @@ func TestInit(t *testing.T) {
 	expect(0, "app.schema.json", "init", dir, "--schemas")
 	if read("fleet.yaml") != edited || read(".atoll/app.schema.json") != schema {
 		t.Error("--schemas must refresh the schemas and nothing else")
+	}
+}
+
+func TestInitTurnsBackupsOn(t *testing.T) {
+	config := t.TempDir()
+	t.Setenv("XDG_CONFIG_HOME", config)
+	settings := func(flags ...string) string {
+		t.Helper()
+		dir := t.TempDir()
+		if code, _, errs := call(t, append([]string{"fleet", "init", dir}, flags...)...); code != 0 {
+			t.Fatal(errs)
+		}
+		return string(checktest.Must(os.ReadFile(filepath.Join(dir, "apps", "settings", "settings.yaml"))))
+	}
+	other := checktest.Must(age.GenerateX25519Identity())
+	if text := settings("--backup-recipient", other.Recipient().String()); !strings.Contains(text, other.Recipient().String()) {
+		t.Errorf("the given key is not in\n%s", text)
+	}
+	if code, _, errs := call(t, "fleet", "init", t.TempDir(), "--backup-recipient", other.String()); code != 2 || strings.Contains(errs, other.String()) {
+		t.Errorf("a secret key as the recipient: exit code %d, %s", code, errs)
+	}
+	if made := checktest.Must(os.ReadDir(config)); len(made) > 0 {
+		t.Errorf("with a given key, init has made %v", made)
+	}
+	first, path := settings(), filepath.Join(config, "atoll", "owner.txt")
+	keys := checktest.Must(age.ParseIdentities(bytes.NewReader(checktest.Must(os.ReadFile(path)))))
+	if !strings.Contains(first, fmt.Sprint(keys[0].(*age.X25519Identity).Recipient())) || settings() != first {
+		t.Errorf("the owner's key does not open the backups of both fleets:\n%s", first)
+	}
+	if mode := checktest.Must(os.Stat(path)).Mode(); mode != 0o600 {
+		t.Errorf("the key has the mode %s", mode)
 	}
 }

@@ -37,6 +37,7 @@ const (
 	MetricBreached    TradeCause = "MetricBreached"
 	CannotRestart     TradeCause = "CannotRestart"
 	BackupFailing     TradeCause = "BackupFailing"
+	NoBackups         TradeCause = "NoBackups"
 	OnBattery         TradeCause = "OnBattery"
 	LowBattery        TradeCause = "LowBattery"
 	UPSFault          TradeCause = "UPSFault"

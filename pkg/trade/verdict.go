@@ -11,6 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/atollhq/atoll/internal/contract/settings"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/status"
@@ -28,6 +29,8 @@ type Facts struct {
 	Volumes  []volumeapi.Volume
 	Claims   []corev1.PersistentVolumeClaim
 	Backups  *volumeapi.Problem
+	// Unsaved are the claims with data at a site whose fleet has neither turned backups on nor declined them.
+	Unsaved []string
 	// Checks has an entry for each declared check.
 	Checks     []Result
 	Hardware   Hardware
@@ -70,7 +73,7 @@ func Decide(f Facts) status.Trade {
 	reasons = slices.Concat(reasons, f.podNetworkReasons(), f.appReasons(), f.checkReasons(), f.webhookReasons(false), f.breachReasons())
 	// A missing server explains a missing copy, and a lost quorum explains everything.
 	reasons = slices.Concat(f.Hardware.powerReasons(), f.sicknessReasons(), f.serverReasons(), f.voterReasons(), reasons, f.Restarts.reasons())
-	reasons = slices.Concat(reasons, f.backupReasons(), f.Hardware.faultReasons(), f.forwardingReasons(), f.retainedReasons())
+	reasons = slices.Concat(reasons, f.backupReasons(), f.Hardware.faultReasons(), f.forwardingReasons(), f.retainedReasons(), f.unsavedReasons())
 	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
 	slices.SortStableFunc(reasons, func(a, b reason) int { return cmp.Compare(a.rank(), b.rank()) })
 
@@ -256,5 +259,16 @@ func (f Facts) backupReasons() []reason {
 	}
 	return []reason{{TradeReason: status.TradeReason{
 		Cause: status.BackupFailing, Text: "backups: " + f.Backups.Cause, Remedy: cmp.Or(f.Backups.Remedy, "see `sudo atoll backup list` on a server"),
+	}}}
+}
+
+// unsavedReasons come last: such a state may last for months, and must hide neither a new problem nor a doubt.
+func (f Facts) unsavedReasons() []reason {
+	if _, doubtful := f.doubt(); doubtful || len(f.Unsaved) == 0 {
+		return nil
+	}
+	return []reason{{TradeReason: status.TradeReason{
+		Cause: status.NoBackups, Text: "backups are off, so the data of " + prose.Some(f.Unsaved, 3) + " would be lost with the site",
+		Remedy: "set spec.backups in the SiteSettings, or annotate them with " + settings.BackupsAnnotation + "=" + settings.BackupsDeclined,
 	}}}
 }

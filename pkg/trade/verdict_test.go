@@ -97,6 +97,7 @@ func TestDecide(t *testing.T) {
 		{"another subnet, and the holder's own check", []change{outside, func(f *trade.Facts) { f.Checks[0].Local = true }},
 			status.CannotTrade, status.VirtualIPOutsideSubnet, "198.51.100.0/24"},
 		{"another subnet that is routed", []change{outside}, status.AtRisk, status.VirtualIPOutsideSubnet, ""},
+		{"no backups", []change{func(f *trade.Facts) { f.Unsaved = []string{"shop/ledger"} }}, status.AtRisk, status.NoBackups, "shop/ledger"},
 		{"backups", []change{func(f *trade.Facts) { f.Backups = &volumeapi.Problem{Cause: "overdue"} }}, status.AtRisk, status.BackupFailing, "overdue"},
 		{"an unsteady check", []change{func(f *trade.Facts) { f.Checks[0].Outcome = trade.Unsteady }}, status.AtRisk, status.CheckUnsteady, ""},
 		{"an untried check", []change{func(f *trade.Facts) { f.Checks[0].Outcome = trade.Untried }}, status.TradeUnknown, status.NotAssessed, ""},

@@ -81,7 +81,7 @@ func TestRestoreKeepsTheData(t *testing.T) {
 		"fleet.yaml":                                "fleet: 1\n",
 		"apps/settings/app.yaml":                    "{}\n",
 		"apps/settings/settings.yaml":               fmt.Sprintf(siteSettingsWith, "backups: {recipients: ["+recipient+"]}"),
-		"apps/stock/app.yaml":                       "namespace: shop\nhelm: {chart: chart}\n",
+		"apps/stock/app.yaml":                       "namespace: shop\npath: chart\n",
 		"apps/stock/chart/Chart.yaml":               "apiVersion: v2\nname: stock\nversion: 0.1.0\n",
 		"apps/stock/chart/templates/server.yaml":    stockServer,
 		"apps/stock/chart/templates/by-job.yaml":    stockJob("by-job", "stock", ""),

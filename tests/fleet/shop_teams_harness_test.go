@@ -20,7 +20,7 @@ teams:
 `
 	teamShopSettings = `apiVersion: atoll.dev/v1
 kind: SiteSettings
-metadata: {name: atoll}
+metadata: {name: atoll, annotations: {fleet.atoll.dev/backups: declined}}
 spec:
   trade: {checks: [{name: sale, scheme: http, host: till.test, method: POST, path: /sale/0, contains: sold}]}
 `

@@ -78,15 +78,15 @@ func TestTutorialSectionsHaveSteps(t *testing.T) {
 // steps returns what to do under each heading of the two pages.
 func (u *tutorial) steps() map[string]func() {
 	return map[string]func(){
-		"1. Describe your shop":               u.describeShop,
-		"2. Push the images to the hub":       func() { u.buildImages(); u.run() },
-		"3. Install the servers":              u.installServers,
-		"4. Add the database":                 func() { u.run() },
-		"5. Add the till API and its Ingress": u.openTill,
-		"6. Add backups and a trade check":    func() { u.run("shop/data-db-0") },
-		"7. Send alerts":                      func() { u.run(); u.awaitChat(time.Time{}, "test") },
-		"8. Change the shop only at night":    u.releaseAtNight,
-		"Verify":                              func() { u.run("its trade check passes", "sold by till-2"); u.wantTrading() },
+		"1. Describe your shop":                   u.describeShop,
+		"2. Push the images to the hub":           func() { u.buildImages(); u.run() },
+		"3. Install the servers":                  u.installServers,
+		"4. Add the database":                     func() { u.run() },
+		"5. Add the till API and its Ingress":     u.openTill,
+		"6. Add a trade check, and make a backup": func() { u.run("shop/data-db-0") },
+		"7. Send alerts":                          func() { u.run(); u.awaitChat(time.Time{}, "test") },
+		"8. Change the shop only at night":        u.releaseAtNight,
+		"Verify":                                  func() { u.run("its trade check passes", "sold by till-2"); u.wantTrading() },
 
 		"A bad release":           u.badRelease,
 		"Bad data":                u.badData,

@@ -81,7 +81,7 @@ func checkReleaseFiles(t *testing.T, dir string) {
 	contains(t, "the image's help", shell(t, dir, `image=$(`+podman+` load --quiet --input atoll-hub-linux-amd64.oci.tar | sed 's/^Loaded image: //') && `+
 		podman+` run --rm --network none --ulimit nofile=4096:4096 --ulimit nproc=4096:4096 "$image" --help`, store), "atoll hub")
 	contains(t, "the client's output", shell(t, t.TempDir(),
-		`tar -xzf "$0/atoll-client-linux-amd64.tar.gz" && ./atoll version && ./atoll fleet init f && ./atoll fleet plan f`, dir), "(fleet client)")
+		`tar -xzf "$0/atoll-client-linux-amd64.tar.gz" && ./atoll version && XDG_CONFIG_HOME=$PWD ./atoll fleet init f && ./atoll fleet plan f`, dir), "(fleet client)")
 
 	var sbom struct{ Components []struct{ PURL string } }
 	if err := json.Unmarshal(must(os.ReadFile(dir+"/atoll-linux-amd64.cdx.json")), &sbom); err != nil {

@@ -4,6 +4,7 @@
 package scaffold
 
 import (
+	"bytes"
 	"embed"
 	"encoding/json"
 	"errors"
@@ -21,11 +22,14 @@ import (
 // SchemaDir holds the schemas in a repository. The hub ignores directories whose names start with a dot.
 const SchemaDir = ".atoll"
 
+const settingsFile = "apps/settings/settings.yaml"
+
 //go:embed starter
 var starter embed.FS
 
 // Init writes a minimal repository into dir and returns the files' names. If one of them exists, it writes nothing.
-func Init(dir string) ([]string, error) {
+// recipient returns the public key for the sites' backups.
+func Init(dir string, recipient func() (string, error)) ([]string, error) {
 	files, err := schemaFiles("")
 	if err != nil {
 		return nil, err
@@ -43,16 +47,24 @@ func Init(dir string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return writeNew(dir, "--schemas", files)
+	if err := checkNew(dir, "--schemas", files); err != nil { // before a key is made
+		return nil, err
+	}
+	key, err := recipient()
+	if err != nil {
+		return nil, err
+	}
+	files[settingsFile] = bytes.Replace(files[settingsFile], []byte("RECIPIENT"), []byte(key), 1)
+	return write(dir, files)
 }
 
-// writeNew refuses a directory that has a fleet or one of the files. refresh are the flags that the remedy names.
-func writeNew(dir, refresh string, files map[string][]byte) ([]string, error) {
+// checkNew refuses a directory that has a fleet or one of the files. refresh are the flags that the remedy names.
+func checkNew(dir, refresh string, files map[string][]byte) error {
 	if path := firstExisting(dir, append([]string{repo.FleetFile}, slices.Sorted(maps.Keys(files))...)...); path != "" {
-		return nil, remedy.Wrap(fmt.Errorf("%s already exists", path),
+		return remedy.Wrap(fmt.Errorf("%s already exists", path),
 			"name a new directory, or refresh the schemas of an existing repository with `atoll fleet init %s %s`", refresh, dir)
 	}
-	return write(dir, files)
+	return nil
 }
 
 // firstExisting returns the path of the first of some files that dir has, or "".

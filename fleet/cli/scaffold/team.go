@@ -25,5 +25,8 @@ func InitTeam(dir, team, namespace string) ([]string, error) {
 	app := "apps/" + team + "-hello/"
 	files[app+"app.yaml"] = fmt.Appendf(nil, teamApp, namespace)
 	files[app+"configmap.yaml"] = []byte(teamConfigMap)
-	return writeNew(dir, "--team "+team+" --schemas", files)
+	if err := checkNew(dir, "--team "+team+" --schemas", files); err != nil {
+		return nil, err
+	}
+	return write(dir, files)
 }

@@ -11,6 +11,13 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
+// BackupsAnnotation with the value BackupsDeclined on the SiteSettings says that a site is meant to make no backups. It is
+// no field of Spec, so that a fleet can push it to sites of any version.
+const (
+	BackupsAnnotation = "fleet.atoll.dev/backups"
+	BackupsDeclined   = "declined"
+)
+
 // Backups turns on scheduled backups of replicated volumes.
 type Backups struct {
 	Recipients     []string `json:"recipients"`

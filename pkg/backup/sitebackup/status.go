@@ -47,8 +47,12 @@ func (s *Service) state(ctx context.Context) (*state, error) {
 // Status implements api.Backups.
 func (s *Service) Status(ctx context.Context) (api.BackupStatus, error) {
 	st, err := s.state(ctx)
-	if st == nil || err != nil {
+	if err != nil {
 		return api.BackupStatus{}, err
+	}
+	if st == nil {
+		hub, _ := s.offers()
+		return api.BackupStatus{Unconfigured: hub != nil && hub.Site() != ""}, nil
 	}
 	now := time.Now()
 	problem := cmp.Or(s.recoveryProblem(ctx), st.problem(now), st.readBack.problem(st.verifyEvery, now))

@@ -218,6 +218,8 @@ func reasonWords(r status.TradeReason) string {
 		return "Apps cannot start again, because their security check " + prose.List(r.Names) + " is not running."
 	case status.BackupFailing:
 		return "Backups do not work."
+	case status.NoBackups:
+		return "The shop's data has no backups."
 	case status.ForwardingFailing:
 		return "Messages from the shop's devices do not all reach the head office."
 	case status.OnBattery:

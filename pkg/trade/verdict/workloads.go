@@ -53,6 +53,9 @@ func (m *member) listWorkloads(ctx context.Context, f *trade.Facts) {
 	if f.Volumes, err = m.Volumes(ctx); err == nil && m.Store.Status().Group.Leader != 0 { // backups need quorum anyway
 		backups, err = m.Backups(ctx)
 	}
+	if backups.Unconfigured && len(f.Claims) > 0 {
+		f.Unsaved, err = m.unsavedClaims(ctx)
+	}
 	if f.Backups = backups.Problem; err != nil {
 		f.Unlisted = "the state of the volumes and their backups is not known on " + m.Node
 	}

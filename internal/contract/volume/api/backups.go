@@ -27,6 +27,8 @@ type Attacher func(ctx context.Context) ([]byte, error)
 type BackupStatus struct {
 	// Interval is the time between scheduled backups; 0 when there is no schedule or no destination.
 	Interval time.Duration
+	// Unconfigured is set if the site is enrolled at a hub, and its settings have no backups.
+	Unconfigured bool
 	// Last holds, by volume ID, when the newest complete off-site backup was frozen.
 	Last map[string]time.Time
 	// AtHub is set if those backups went to the hub.
