@@ -121,6 +121,21 @@ func (p *patient) startHog(kind string) {
 	p.deploy(manifest, hogNamespace, "signage", p.node)
 }
 
+// awaitLastGigabyte makes the time until the patient's disk is full independent of the disk's size.
+func (p *patient) awaitLastGigabyte() {
+	eventually(p.t, 5*time.Minute, "a nearly full disk", func() error {
+		out, err := p.node.Exec(p.t.Context(), "busybox", "stat", "-f", "-c", "%a %S", "/var")
+		if err != nil {
+			return err
+		}
+		var blocks, size int64
+		if _, err := fmt.Sscan(out, &blocks, &size); err != nil || blocks*size < 1000*megabytes {
+			return err
+		}
+		return fmt.Errorf("%d MB are free", blocks*size/megabytes)
+	})
+}
+
 // addWebhook puts the only pod of a fail-closed webhook on the patient.
 func (p *patient) addWebhook() {
 	ca, encode := certtest.NewCA(), base64.StdEncoding.EncodeToString

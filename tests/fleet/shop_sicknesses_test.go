@@ -114,7 +114,10 @@ func sicknesses() []sickness {
 
 		{name: "hog-cpu", begin: hog("cpu", 0), names: nothing},
 		{name: "hog-log", begin: hog("log", 40*megabytes), lasts: 45 * time.Second, names: nothing},
-		{name: "hog-emptydir", says: "disk", begin: hog("emptydir", 40*megabytes), lasts: 45 * time.Second, names: nodeOrPod},
+		{name: "hog-emptydir", says: "disk", creeps: true, lasts: 45 * time.Second, names: nodeOrPod, begin: func(p *patient) {
+			hog("emptydir", 40*megabytes)(p)
+			p.awaitLastGigabyte()
+		}},
 		{name: "hog-disk", begin: hog("disk", 10*megabytes), lasts: 45 * time.Second, names: nothing},
 		{name: "hog-connections", begin: hog("connections", 0), names: nothing},
 
