@@ -12,6 +12,8 @@ import (
 const (
 	// ClassName is the packaged StorageClass.
 	ClassName = "replicated"
+	// AutomaticClass is the packaged default StorageClass. Its claims get an Automatic volume or a local directory.
+	AutomaticClass = "automatic"
 	// DriverName is the CSI driver, and the provisioner that a StorageClass names.
 	DriverName = "replicated.atoll.dev"
 )
@@ -118,6 +120,11 @@ type Spec struct {
 	AllowOneCopy bool
 	// Tied keeps a single copy on one server, as the class parameter copies: "1" does.
 	Tied bool `json:",omitempty"`
+	// Automatic lets the site choose: SizeBytes is a wish, the volume grows with its data, and it is tied to one server
+	// until the site has three.
+	Automatic bool `json:",omitempty"`
+	// LeastBytes is the size below which an Automatic volume is of no use.
+	LeastBytes int64 `json:",omitempty"`
 }
 
 // Source is where a volume's first content comes from. It is stored in the datastore, so it holds no secret.
