@@ -4,7 +4,7 @@ kind: StorageClass
 metadata:
   name: local-path
   annotations:
-    storageclass.kubernetes.io/is-default-class: "true"
+    storageclass.kubernetes.io/is-default-class: "%{LOCAL_IS_DEFAULT}%" # otherwise the class automatic is; see pkg/volume/claims
 provisioner: atoll.dev/local-path
 reclaimPolicy: Delete
 volumeBindingMode: WaitForFirstConsumer

@@ -1,4 +1,4 @@
-# The driver of replicated volumes. pkg/volume/claims creates its StorageClass, and says why that is not here.
+# The driver of replicated volumes. pkg/volume/claims creates its StorageClasses, and says why those are not here.
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata:
@@ -14,10 +14,13 @@ kind: ClusterRole
 metadata:
   name: atoll:volumes
 rules:
-  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, create, delete]}
+  - {apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get, list, create, delete]}
   - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, create, update, delete]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, create, update, delete]} # changed by a migration
   - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [update]}
+  # Whether a claim without a class stays local.
+  - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [list]}
+  - {apiGroups: [postgresql.cnpg.io], resources: [clusters], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

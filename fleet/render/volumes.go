@@ -59,7 +59,7 @@ func namesClass(node any, class string) bool {
 }
 
 // withClassesOf returns an object as a site applies it over another: a claim or template that moves to or from the class
-// replicated keeps the class that it has.
+// replicated or automatic keeps the class that it has.
 func withClassesOf(before, after map[string]any) map[string]any {
 	if len(manifest.Claims(after)) == 0 {
 		return after
@@ -68,8 +68,8 @@ func withClassesOf(before, after map[string]any) map[string]any {
 	for _, claim := range manifest.Claims(after) {
 		for _, old := range manifest.Claims(before) {
 			sameClaim := textAt(old, "metadata", "name") == textAt(claim, "metadata", "name")
-			replicated := manifest.ClassOf(old) == volumeapi.ClassName || manifest.ClassOf(claim) == volumeapi.ClassName
-			if !sameClaim || !replicated {
+			classes := []string{manifest.ClassOf(old), manifest.ClassOf(claim)}
+			if !sameClaim || (!slices.Contains(classes, volumeapi.ClassName) && !slices.Contains(classes, volumeapi.AutomaticClass)) {
 				continue
 			}
 			unstructured.RemoveNestedField(claim, "spec", "storageClassName")

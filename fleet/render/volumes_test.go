@@ -21,19 +21,22 @@ func TestVolumesInThePlan(t *testing.T) {
 	mounting := workloadOf("Deployment", "", "a", ", volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]") + "---\n"
 	driver := "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nprovisioner: replicated.atoll.dev\n" +
 		"metadata: {name: till, annotations: {storageclass.kubernetes.io/is-default-class: 'true'}}\n---\n"
+	local := func(metadata string) string {
+		return strings.Replace(claimOf(metadata, "1Gi"), "spec: {", "spec: {storageClassName: local-path, ", 1)
+	}
 	for name, row := range map[string]struct {
 		manifest     string
 		nodes, level int
 		want         string
 	}{
-		"the default class":       {databaseOf("", "", ""), 3, wire.Capability, warned},
+		"the default class":       {databaseOf("", "", ""), 3, wire.Capability, "!warning"},
 		"local-path by name":      {databaseOf("", "  replicas: 1\n", "local-path"), 3, wire.Capability, warned},
-		"nodes not known yet":     {databaseOf("", "", ""), 0, wire.Capability, warned},
-		"a Deployment's claim":    {mounting + claimOf("", "1Gi"), 3, wire.Capability, warned},
-		"a claim that is to move": {mounting + claimOf(", annotations: {atoll.dev/migrate-to: replicated}", "1Gi"), 3, wire.Capability, "!warning"},
-		"a site of one node":      {databaseOf("", "", ""), 1, wire.Capability, "!warning"},
-		"the app replicates":      {databaseOf("", "  replicas: 3\n", ""), 3, wire.Capability, "!warning"},
-		"accepted":                {databaseOf(", annotations: {fleet.atoll.dev/local-data: accepted}", "", ""), 3, wire.Capability, "!warning"},
+		"nodes not known yet":     {databaseOf("", "", "local-path"), 0, wire.Capability, warned},
+		"a Deployment's claim":    {mounting + local(""), 3, wire.Capability, warned},
+		"a claim that is to move": {mounting + local(", annotations: {atoll.dev/migrate-to: replicated}"), 3, wire.Capability, "!warning"},
+		"a site of one node":      {databaseOf("", "", "local-path"), 1, wire.Capability, "!warning"},
+		"the app replicates":      {databaseOf("", "  replicas: 3\n", "local-path"), 3, wire.Capability, "!warning"},
+		"accepted":                {databaseOf(", annotations: {fleet.atoll.dev/local-data: accepted}", "", "local-path"), 3, wire.Capability, "!warning"},
 		"replicated":              {databaseOf("", "", "replicated"), 3, wire.Capability, "!warning"},
 		"another default class":   {driver + databaseOf("", "", ""), 3, wire.Capability, "!warning"},
 		"replicated, an old site": {databaseOf("", "", "replicated"), 3, wire.CapabilityStaging, held},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 
 	"k8s.io/client-go/tools/clientcmd"
 
@@ -30,7 +31,7 @@ func (n *Node) manifestsPart() (*deploy.Manifests, error) {
 		Packaged: manifests.Files,
 		Values: map[string]string{
 			"CLUSTER_DNS": n.cfg.DNSAddress().String(), "CLUSTER_DOMAIN": n.cfg.ClusterDomain,
-			"SERVER_CA": base64.StdEncoding.EncodeToString(authority),
+			"SERVER_CA": base64.StdEncoding.EncodeToString(authority), "LOCAL_IS_DEFAULT": strconv.FormatBool(!n.hasAutomaticClass()),
 		},
 		Disabled: func(name string) bool { return n.cfg.Disabled(config.Part(name)) },
 	}, n.log), nil

@@ -51,7 +51,7 @@ func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *
 		Quorum:  func() bool { return site.store.Status().Group.Leader != 0 },
 		Members: site.volumeMembers, Peers: site.box.Client(), Recovery: n.sessions.recovery.Last,
 		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild, WithoutClass: n.cfg.Disabled(config.ReplicatedStorage),
-		LocateVolume: localpath.Locator(n.cfg.StoragePath()), Admit: snapshotter.AdmitClaim,
+		LocateVolume: localpath.Locator(n.cfg.StoragePath()), Admit: snapshotter.AdmitClaim, WithoutDefault: !n.hasAutomaticClass(),
 	}, n.log)
 	n.mu.Lock()
 	n.volumes = volumes
@@ -72,6 +72,11 @@ func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *
 		return nil
 	}, n.log), run.Needs(own), run.Restartable())
 	return nil
+}
+
+// hasAutomaticClass reports whether the site has both kinds of volume, between which the default class chooses.
+func (n *Node) hasAutomaticClass() bool {
+	return !n.externalDatastore() && !n.cfg.Disabled(config.ReplicatedStorage) && !n.cfg.Disabled(config.LocalStorage)
 }
 
 func (s *siteServer) volumeMembers() (out []controller.Member) {

@@ -20,7 +20,7 @@ import (
 
 // counterApp keeps its sales on a local volume of one node, and has a port on the LAN.
 const counterApp = `
-{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: %[1]s}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 16Mi}}}}
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: %[1]s}, spec: {storageClassName: local-path, accessModes: [ReadWriteOnce], resources: {requests: {storage: 16Mi}}}}
 ---
 {apiVersion: v1, kind: ConfigMap, metadata: {name: %[1]s}, data: {prices: "tea 2"}}
 ---

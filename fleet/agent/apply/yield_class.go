@@ -57,9 +57,9 @@ func classRemark(claim *unstructured.Unstructured, want string) string {
 		return "" // its volume is replicated; a StatefulSet has created the claim again from the old template
 	}
 	switch {
-	case have == want, want == "":
+	case have == want, want == "", have == volumeapi.AutomaticClass && want == volumeapi.ClassName:
 		return ""
-	case have == volumeapi.ClassName:
+	case have == volumeapi.ClassName, have == volumeapi.AutomaticClass:
 		return fmt.Sprintf("claim %s has class %s, and its manifest still names %s", name, have, want)
 	}
 	return fmt.Sprintf("claim %s stays on class %s: to move it to %s, run `atoll volume migrate %s` at the site", name, cmp.Or(have, "none"), want, name)

@@ -45,6 +45,7 @@ func RestoreClaim(ctx context.Context, c client.Client, claim Claim, id, node st
 			err = chooseClass(ctx, c, live)
 		}
 		if err == nil {
+			fitRequest(live, claim.Backup.SizeBytes)
 			err = c.Create(ctx, live, client.FieldOwner(fieldManager))
 		}
 	case err != nil, live.DeletionTimestamp != nil:
@@ -79,13 +80,17 @@ func newClaim(claim Claim, id, node string) (*corev1.PersistentVolumeClaim, erro
 		}
 	}
 	out.Namespace, out.Name = claim.Namespace, claim.Name
-	if out.Spec.Resources.Requests.Storage().Value() < claim.Backup.SizeBytes {
-		out.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(claim.Backup.SizeBytes, resource.BinarySI)}
-	}
 	metav1.SetMetaDataAnnotation(&out.ObjectMeta, annotationRecovery, id)
 	out.Annotations[annotationTaken], out.Annotations[annotationNode] = claim.Backup.Taken.UTC().Format(time.RFC3339), node
 	maps.Copy(out.Annotations, claim.Backup.Annotations)
 	return out, nil
+}
+
+// fitRequest makes a claim large enough for its backup. An automatic volume gets that size whatever the request.
+func fitRequest(claim *corev1.PersistentVolumeClaim, sizeBytes int64) {
+	if claim.Spec.Resources.Requests.Storage().Value() < sizeBytes && *claim.Spec.StorageClassName != volumeapi.AutomaticClass {
+		claim.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(sizeBytes, resource.BinarySI)}
+	}
 }
 
 // chooseClass makes sure that the replicated driver provisions a claim, since no other fills it from a backup. A claim
@@ -97,7 +102,8 @@ func chooseClass(ctx context.Context, c client.Client, claim *corev1.PersistentV
 		if client.IgnoreNotFound(err) != nil {
 			return err
 		}
-		toCome := err != nil && claim.Annotations[annotationMigrated] != *name // an app may bring a class of its own
+		// An app may bring a class of its own.
+		toCome := err != nil && claim.Annotations[annotationMigrated] != *name && *name != volumeapi.AutomaticClass
 		if toCome || class.Provisioner == volumeapi.DriverName {
 			return nil
 		}

@@ -149,7 +149,7 @@ func exported(o *unstructured.Unstructured) bool {
 	case is(o, "PersistentVolumeClaim"), isGenerated(o):
 		return true
 	case o.GetKind() == "StorageClass" && field(o, "provisioner") == volumeapi.DriverName:
-		return name != volumeapi.ClassName
+		return name != volumeapi.ClassName && name != volumeapi.AutomaticClass
 	case o.GetLabels()[labelApp] != "":
 		return false
 	case is(o, "ResourceQuota") && name == StopQuota, o.GetKind() == "NetworkPolicy" && name == isolationPolicy:

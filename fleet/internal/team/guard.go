@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/contract/owner"
+	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/quantity"
 	"github.com/atollhq/atoll/internal/versioned"
 )
@@ -78,7 +79,7 @@ func Objects(t *api.Team) ([]wire.Manifest, error) {
 	return objects, nil
 }
 
-// quota never allows a local volume, whose size nothing enforces. A team without a quota has no other limit.
+// quota never allows a local or an automatic volume, whose size nothing enforces. A team without a quota has no other limit.
 func quota(t *api.Team) (corev1.ResourceList, error) {
 	hard := corev1.ResourceList{}
 	for _, name := range slices.Sorted(maps.Keys(t.Spec.Quota)) {
@@ -88,7 +89,9 @@ func quota(t *api.Team) (corev1.ResourceList, error) {
 		}
 		hard[corev1.ResourceName(name)] = amount
 	}
-	hard[localClass+".storageclass.storage.k8s.io/persistentvolumeclaims"] = resource.MustParse("0")
+	for _, class := range []string{localClass, volumeapi.AutomaticClass} {
+		hard[corev1.ResourceName(class+".storageclass.storage.k8s.io/persistentvolumeclaims")] = resource.MustParse("0")
+	}
 	return hard, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api"
+	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 )
 
 // rule limits the values at one path. The admission policy and Check both follow from the same rules, and all patterns
@@ -115,8 +116,8 @@ func objectRules() []rule {
 	for _, claim := range [][2]string{{"PersistentVolumeClaim", ""}, {"StatefulSet", "spec.volumeClaimTemplates.*."}} {
 		kind, at := claim[0], claim[1]
 		rules = append(rules,
-			rule{kinds: kind, path: at + "spec.storageClassName", deny: "|" + localClass, kept: true,
-				text: "must name a class that limits a volume's size, which the default " + localClass + " does not",
+			rule{kinds: kind, path: at + "spec.storageClassName", deny: "|" + localClass + "|" + volumeapi.AutomaticClass, kept: true,
+				text: "must name a class that limits a volume's size, which the default class and " + localClass + " do not",
 				try:  "set storageClassName: replicated"},
 			rule{kinds: kind, path: at + "spec.volumeName", kept: true, text: "could take another app's volume", try: "remove it"})
 	}

@@ -23,12 +23,8 @@ func (c *Commit) warnOfLocalData(s *Site, objects []placed) {
 	if s.Nodes == 1 {
 		return
 	}
-	ownDefault := slices.ContainsFunc(objects, func(o placed) bool {
-		return o.is("storage.k8s.io", "StorageClass") && o.annotation("storageclass.kubernetes.io/is-default-class") == "true"
-	})
 	isLocal := func(claim wire.Manifest) bool {
-		return manifest.Text(claim, "metadata", "annotations", "atoll.dev/migrate-to") == "" &&
-			(manifest.ClassOf(claim) == localClass || (dryrun.At(claim, []string{"spec", "storageClassName"}) == nil && !ownDefault))
+		return manifest.Text(claim, "metadata", "annotations", "atoll.dev/migrate-to") == "" && manifest.ClassOf(claim) == localClass
 	}
 	for _, o := range objects {
 		if (!o.is("apps", "Deployment") && !o.is("apps", "StatefulSet")) || o.annotation(localDataMarker) == "accepted" {

@@ -37,6 +37,7 @@ func (c *Commit) checkStorage() {
 	}
 	if c.Fleet.Owner != nil {
 		delete(classes, localClass) // no remedy may offer a class that teams cannot use
+		delete(classes, volumeapi.AutomaticClass)
 	}
 	for _, v := range c.Variants {
 		for _, o := range v.Objects {
@@ -56,7 +57,7 @@ func (c *Commit) checkStorage() {
 
 // storageClassesOf takes all apps together, so that the labels of one site cannot block a push.
 func storageClassesOf(variants []*Variant) storageClasses {
-	classes := storageClasses{localClass: false, volumeapi.ClassName: true}
+	classes := storageClasses{localClass: false, volumeapi.ClassName: true, volumeapi.AutomaticClass: true}
 	note := func(name, driver string) {
 		ours, known := classes[name]
 		classes[name] = driver == volumeapi.DriverName && (ours || !known)

@@ -57,6 +57,8 @@ type Entry struct {
 	Repair bool `json:"repair,omitempty"`
 	// TiedTo names the server with the only copy of a volume whose class has copies: "1".
 	TiedTo string `json:"tiedTo,omitempty"`
+	// Automatic is described at api.Spec. Release 0.6 drops it, and the volume then keeps its size and its tie.
+	Automatic bool `json:"automatic,omitempty"`
 }
 
 // Filling reports whether the volume waits for its first content.

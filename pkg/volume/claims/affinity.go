@@ -1,6 +1,7 @@
 package claims
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -33,8 +34,8 @@ func hostOf(pv *corev1.PersistentVolume) string {
 	return ""
 }
 
-// moved reports whether a claim's volume is tied to another server than its PersistentVolume says, as after a restore
-// that followed the loss of that server, or whether follow was interrupted.
+// moved reports whether a claim's volume is not tied to the server that its PersistentVolume names, as after a restore
+// that followed the loss of that server or after the site has grown, or whether follow was interrupted.
 func (p *pass) moved(ctx context.Context, claim *corev1.PersistentVolumeClaim) (api.Volume, bool) {
 	id, host := claim.Spec.VolumeName, ""
 	if pv := p.replicated(claim); pv != nil && hostOf(pv) != "" {
@@ -45,7 +46,7 @@ func (p *pass) moved(ctx context.Context, claim *corev1.PersistentVolumeClaim) (
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	volume, err := p.Site.Get(ctx, id)
-	return volume, err == nil && volume.TiedTo != "" && volume.TiedTo != host
+	return volume, err == nil && (volume.TiedTo != host || (host == "" && automatic(claim)))
 }
 
 // follow replaces a claim's PersistentVolume, because node affinity is immutable. The claim is Lost for a moment, and
@@ -69,9 +70,9 @@ func (p *pass) follow(ctx context.Context, claim *corev1.PersistentVolumeClaim, 
 		next = VolumeObject(volume, claim, class)
 	}
 	if _, err := volumes.Create(ctx, next, metav1.CreateOptions{}); err != nil {
-		return fmt.Errorf("create the PersistentVolume for %s: %w", volume.TiedTo, err)
+		return fmt.Errorf("create the PersistentVolume again: %w", err)
 	}
-	p.Events.Eventf(claim, corev1.EventTypeNormal, "VolumeMoved", "the volume is now tied to %s", volume.TiedTo)
+	p.Events.Eventf(claim, corev1.EventTypeNormal, "VolumeMoved", "the volume is now tied to %s", cmp.Or(volume.TiedTo, "no server"))
 	return nil
 }
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
@@ -38,7 +37,7 @@ func (p *pass) resize(ctx context.Context, claim *corev1.PersistentVolumeClaim) 
 			return err
 		}
 		pv = pv.DeepCopy()
-		pv.Spec.Capacity[corev1.ResourceStorage] = *resource.NewQuantity(size, resource.BinarySI)
+		pv.Spec.Capacity[corev1.ResourceStorage] = capacityOf(claim, pv.Spec.StorageClassName, size)
 		if _, err := p.Client.CoreV1().PersistentVolumes().Update(ctx, pv, metav1.UpdateOptions{}); err != nil {
 			return fmt.Errorf("set the capacity of the PersistentVolume: %w", err)
 		}

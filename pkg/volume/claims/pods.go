@@ -61,7 +61,7 @@ func (p *pass) checkNode(ctx context.Context, pod *corev1.Pod) error {
 		ours := p.replicated(claim) != nil
 		if claim.Spec.VolumeName == "" {
 			class, err := p.classes.ours(ctx, claim)
-			ours = err == nil && class != nil
+			ours = err == nil && class != nil && !automatic(claim)
 		}
 		if ours {
 			return remedy.Wrap(fmt.Errorf("claim %s is a replicated volume, which only servers can mount, and this pod is restricted to agents", name),

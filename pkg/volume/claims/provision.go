@@ -15,6 +15,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/contract/volume/api/claimstatus"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
@@ -45,7 +46,7 @@ const openingTime = 10 * time.Second
 
 func (p *pass) provision(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
 	id := volumeID(claim)
-	if _, err := p.Volumes.Get(id); err == nil || claim.DeletionTimestamp != nil {
+	if _, err := p.Volumes.Get(id); err == nil || claim.DeletionTimestamp != nil || claimstatus.LeftToNode(claim) {
 		return nil
 	}
 	class, err := p.classes.ours(ctx, claim)
@@ -61,8 +62,15 @@ func (p *pass) provision(ctx context.Context, claim *corev1.PersistentVolumeClai
 	volume, err := p.Site.Get(ctx, id)
 	if errors.Is(err, api.ErrNotFound) {
 		spec.ID = id
-		if spec.Source, err = p.source(ctx, claim, spec.SizeBytes); err != nil {
+		if spec.Source, spec.LeastBytes, err = p.source(ctx, claim, spec); err != nil {
 			return err
+		}
+		if spec.Automatic && spec.Source == nil {
+			if reason, err := p.whyLocal(ctx, claim); err != nil {
+				return err
+			} else if reason != "" {
+				return p.leaveToNode(ctx, claim, reason)
+			}
 		}
 		// A team that is over its quota must still be able to restore a backup.
 		if spec.Source == nil || spec.Source.Volume != "" {
@@ -72,7 +80,9 @@ func (p *pass) provision(ctx context.Context, claim *corev1.PersistentVolumeClai
 		}
 		volume, err = p.Site.Provision(ctx, spec, claim.Annotations[selectedNode])
 	}
-	if err != nil {
+	if errors.Is(err, api.ErrNoDriver) {
+		return p.leaveToNode(ctx, claim, err.Error())
+	} else if err != nil {
 		return err
 	}
 	if volume.State == api.Filling {
@@ -112,7 +122,7 @@ func SpecOf(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) 
 	if err != nil {
 		return spec, err
 	}
-	spec.AllowOneCopy, spec.Tied = parameters.AllowOneCopy, parameters.Tied
+	spec.AllowOneCopy, spec.Tied, spec.Automatic = parameters.AllowOneCopy, parameters.Tied, class.Name == api.AutomaticClass
 	spec.SizeBytes, err = api.RoundSize(requestOf(claim))
 	return spec, err
 }
@@ -125,29 +135,30 @@ func requestOf(claim *corev1.PersistentVolumeClaim) int64 {
 	return request.Value()
 }
 
-// source finds the claim's first content; nil for an empty volume.
-func (p *pass) source(ctx context.Context, claim *corev1.PersistentVolumeClaim, sizeBytes int64) (*api.Source, error) {
+// source finds the claim's first content, and the least size that holds it; nil for an empty volume.
+func (p *pass) source(ctx context.Context, claim *corev1.PersistentVolumeClaim, spec api.Spec) (*api.Source, int64, error) {
 	from, err := dataSource(claim)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if from != nil && from.APIGroup == "" && from.Kind == "PersistentVolumeClaim" {
-		return p.clone(claim.Namespace, from.Name)
+		source, err := p.clone(claim.Namespace, from.Name)
+		return source, 0, err
 	}
 	source, least, err := p.Resolve(ctx, api.Claim{
-		Namespace: claim.Namespace, Name: claim.Name, Labels: claim.Labels, Annotations: claim.Annotations, SizeBytes: sizeBytes, DataSource: from,
+		Namespace: claim.Namespace, Name: claim.Name, Labels: claim.Labels, Annotations: claim.Annotations, SizeBytes: spec.SizeBytes, DataSource: from,
 	})
 	switch {
 	case err != nil: // not wrapped: a source that the API does not find is no outdated cache, and needs its event
-		return nil, errors.New(api.Sentence(err))
+		return nil, 0, errors.New(api.Sentence(err))
 	case source == nil && from != nil:
-		return nil, remedy.Wrap(fmt.Errorf("a replicated volume cannot be filled from a %s", from.Kind),
+		return nil, 0, remedy.Wrap(fmt.Errorf("a replicated volume cannot be filled from a %s", from.Kind),
 			"name a VolumeSnapshot or a replicated PersistentVolumeClaim as the data source")
-	case least > sizeBytes:
-		return nil, remedy.Wrap(fmt.Errorf("the claim asks for %s, and its source has %s", prose.Bytes(sizeBytes), prose.Bytes(least)),
+	case least > spec.SizeBytes && !spec.Automatic:
+		return nil, 0, remedy.Wrap(fmt.Errorf("the claim asks for %s, and its source has %s", prose.Bytes(spec.SizeBytes), prose.Bytes(least)),
 			"create the claim again with a request of at least %d bytes", least)
 	}
-	return source, nil
+	return source, least, nil
 }
 
 func dataSource(claim *corev1.PersistentVolumeClaim) (*api.Reference, error) {
@@ -179,6 +190,14 @@ func (p *pass) clone(namespace, name string) (*api.Source, error) {
 		"wait until it is bound; `atoll volume migrate` turns a local-path claim into a replicated one")
 }
 
+// capacityOf gives an automatic volume its request: its size changes, and Kubernetes binds nothing below the request.
+func capacityOf(claim *corev1.PersistentVolumeClaim, class string, sizeBytes int64) resource.Quantity {
+	if class == api.AutomaticClass {
+		return *claim.Spec.Resources.Requests.Storage()
+	}
+	return *resource.NewQuantity(sizeBytes, resource.BinarySI)
+}
+
 // VolumeObject returns the PersistentVolume for a volume, bound to the claim.
 func VolumeObject(volume api.Volume, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) *corev1.PersistentVolume {
 	mode := corev1.PersistentVolumeFilesystem
@@ -187,7 +206,7 @@ func VolumeObject(volume api.Volume, claim *corev1.PersistentVolumeClaim, class 
 		Spec: corev1.PersistentVolumeSpec{
 			StorageClassName: class.Name, MountOptions: class.MountOptions, PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete,
 			AccessModes: slices.Clone(claim.Spec.AccessModes), VolumeMode: &mode,
-			Capacity: corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(volume.SizeBytes, resource.BinarySI)},
+			Capacity: corev1.ResourceList{corev1.ResourceStorage: capacityOf(claim, class.Name, volume.SizeBytes)},
 			ClaimRef: &corev1.ObjectReference{APIVersion: "v1", Kind: "PersistentVolumeClaim", Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID},
 			PersistentVolumeSource: corev1.PersistentVolumeSource{
 				CSI: &corev1.CSIPersistentVolumeSource{Driver: api.DriverName, VolumeHandle: volume.ID, FSType: "ext4"},

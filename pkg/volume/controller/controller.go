@@ -83,8 +83,9 @@ type Config struct {
 
 	Client    kubernetes.Interface
 	Informers informers.SharedInformerFactory // started by the caller, after New
-	// WithoutClass leaves out the StorageClass. The site's own classes and existing volumes work all the same.
-	WithoutClass bool
+	// WithoutClass leaves out the class replicated, and WithoutDefault the class automatic. The site's own classes and
+	// existing volumes work all the same.
+	WithoutClass, WithoutDefault bool
 	// CopyTree and LocateVolume are described at migrate.Migrator.
 	CopyTree     func(ctx context.Context, from, to string) error
 	LocateVolume func(*corev1.PersistentVolume) string
@@ -107,6 +108,7 @@ type Controller struct {
 
 	active      atomic.Bool                         // the site has needed the driver since this process began
 	marked      atomic.Bool                         // the records of a restored datastore are marked as such
+	noDriver    atomic.Bool                         // the host cannot mount volumes
 	ungrown     sync.Map                            // IDs of volumes whose file system could not grow while it was mounted
 	credentials atomic.Pointer[control.Credentials] // once the controller is active
 	admitting   sync.Mutex                          // from checking the room for a volume until it is recorded
@@ -205,7 +207,10 @@ func unlessEnded(ctx context.Context, err error) error {
 func (c *Controller) ensureClass(ctx context.Context) {
 	for ; ctx.Err() == nil; retry.Sleep(ctx, interval) {
 		within, cancel := context.WithTimeout(ctx, 10*time.Second)
-		err := claims.EnsureClass(within, c.cfg.Client, !c.cfg.WithoutClass)
+		err := claims.EnsureAutomaticClass(within, c.cfg.Client, !c.cfg.WithoutDefault)
+		if err == nil {
+			err = claims.EnsureClass(within, c.cfg.Client, !c.cfg.WithoutClass)
+		}
 		if cancel(); err == nil {
 			return
 		}
@@ -261,6 +266,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 		return fmt.Errorf("make the replicator's certificate: %w", err)
 	}
 	c.credentials.Store(&credentials)
+	c.checkHost() // before the first claim is served
 	broadcaster := events.NewBroadcaster(events.WithContext(klog.NewContext(ctx, logr.Discard())))
 	broadcaster.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: c.cfg.Client.CoreV1().Events("")})
 	recorder := broadcaster.NewRecorder(scheme.Scheme, corev1.EventSource{Component: api.DriverName, Host: c.cfg.Node})
@@ -290,6 +296,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 		}
 	})
 	repeat(nil, c.measure)
+	repeat(nil, (&grower{Controller: c}).reconcile)
 	repeat(c.wakeClaims, func(ctx context.Context) {
 		if c.cfg.Leads() {
 			provisioner.Reconcile(ctx)
@@ -306,7 +313,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 
 // serveCSI registers the driver only on a node that can mount volumes, so that the scheduler avoids the others.
 func (c *Controller) serveCSI(ctx context.Context) error {
-	for c.setProblem("host", loopdevice.CheckHost()) != nil {
+	for ; c.noDriver.Load(); c.checkHost() {
 		if retry.Sleep(ctx, 30*time.Second); ctx.Err() != nil {
 			return nil
 		}
@@ -320,6 +327,10 @@ func (c *Controller) serveCSI(ctx context.Context) error {
 			_ = c.setProblem("registration", err) // returns its argument
 		},
 	})
+}
+
+func (c *Controller) checkHost() {
+	c.noDriver.Store(c.setProblem("host", loopdevice.CheckHost()) != nil)
 }
 
 // setProblem records or clears a problem of this node, and returns err.

@@ -46,6 +46,7 @@ func (c *Controller) local() (report.Node, error) {
 		return report.Node{}, err
 	}
 	out := report.Node{FreeBytes: disk.AvailableBytes, TotalBytes: disk.TotalBytes, Volumes: map[string]report.Volume{}}
+	out.NoDriver = c.noDriver.Load()
 	attached := false
 	for id, v := range state.Volumes {
 		v.Stalled = v.Stalled || (v.Attachment != "" && state.Unresponsive)

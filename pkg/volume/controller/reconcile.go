@@ -112,7 +112,7 @@ func (l *siteLoop) release(ctx context.Context, e catalog.Entry, site report.Sit
 // place moves a volume one step towards three copies on the site's servers.
 func (l *siteLoop) place(ctx context.Context, e catalog.Entry, view catalog.View, site report.Site) error {
 	if e.TiedTo != "" {
-		return nil
+		return l.untie(ctx, e, site)
 	}
 	r, own := e.Record, site.Nodes[l.cfg.Node].Volumes[e.Record.ID]
 	if own.Copy != nil && own.Copy.Open {

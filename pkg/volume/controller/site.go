@@ -91,7 +91,7 @@ func (c *Controller) create(ctx context.Context, spec api.Spec, owner string, pr
 			return v, remedy.Wrap(api.Errorf(api.ErrNoSpace, "the site has %d replicated volumes and snapshots, which is the limit", MaxVolumes), "delete some")
 		}
 		if e, err = c.admit(ctx, spec, owner); err == nil {
-			e.Provisional = provisional
+			e.Provisional, e.Automatic = provisional, spec.Automatic
 			if e, err = c.catalog.Create(ctx, e); err == nil {
 				c.log.Info("volume created", "volume", e.ID, "bytes", e.Record.Size, "nodes", e.Record.Nodes)
 			}
@@ -101,7 +101,7 @@ func (c *Controller) create(ctx context.Context, spec api.Spec, owner string, pr
 		return v, err
 	}
 	sameSource := e.Source == spec.Source || (e.Source != nil && spec.Source != nil && *e.Source == *spec.Source)
-	if !sameSource || e.Snapshot != spec.Snapshot || (spec.SizeBytes != 0 && !spec.Snapshot && e.Record.Size != spec.SizeBytes) {
+	if !sameSource || e.Snapshot != spec.Snapshot || (spec.SizeBytes != 0 && !spec.Snapshot && !spec.Automatic && e.Record.Size != spec.SizeBytes) {
 		return v, api.Errorf(api.ErrConflict, "volume %s exists, with another size or source", spec.ID)
 	}
 	return c.describe(c.catalog.Cached(), e)[0], nil
@@ -109,6 +109,7 @@ func (c *Controller) create(ctx context.Context, spec api.Spec, owner string, pr
 
 // admit returns the entry of a new volume if the servers have room for it.
 func (c *Controller) admit(ctx context.Context, spec api.Spec, owner string) (e catalog.Entry, err error) {
+	spec.Tied = spec.Tied || (spec.Automatic && !placement.Replicates(c.observe(c.catalog.Cached()).Servers))
 	switch source := spec.Source; {
 	case source == nil && spec.Snapshot, source != nil && (source.Volume == "") == (source.Kind == ""):
 		return e, api.Errorf(api.ErrInvalid, "the source of volume %s must name either a volume or a kind of content", spec.ID)
@@ -117,10 +118,11 @@ func (c *Controller) admit(ctx context.Context, spec api.Spec, owner string) (e 
 		if err != nil {
 			return e, fmt.Errorf("find the source: %w", err)
 		}
-		if spec.SizeBytes != 0 && spec.SizeBytes < from.Record.Size && !spec.Snapshot {
+		if spec.SizeBytes != 0 && spec.SizeBytes < from.Record.Size && !spec.Snapshot && !spec.Automatic {
 			return e, remedy.Wrap(api.Errorf(api.ErrSize, "the volume is to have %s, and its source has %s", prose.Bytes(spec.SizeBytes), prose.Bytes(from.Record.Size)),
 				"request at least %d bytes", from.Record.Size)
 		}
+		spec.LeastBytes = from.Record.Size
 		if spec.SizeBytes = max(spec.SizeBytes, from.Record.Size); !spec.Tied {
 			owner = from.Record.Owner
 		}
@@ -130,6 +132,12 @@ func (c *Controller) admit(ctx context.Context, spec api.Spec, owner string) (e 
 	view := c.catalog.Cached()
 	view.Entries = slices.DeleteFunc(slices.Clone(view.Entries), func(e catalog.Entry) bool { return e.ID == spec.ID })
 	site := c.observe(view)
+	if spec.Automatic {
+		if spec.Source == nil && site.Nodes[owner].NoDriver {
+			return e, api.ErrNoDriver
+		}
+		spec.SizeBytes = firstSize(spec, site, owner)
+	}
 	e = catalog.Entry{ID: spec.ID, Created: time.Now().UTC(), Snapshot: spec.Snapshot, Source: spec.Source, Record: record.Record{Size: spec.SizeBytes}}
 	choose := placement.Initial
 	if spec.Tied {
@@ -237,7 +245,7 @@ func (c *Controller) Reset(ctx context.Context, id string, source *api.Source) e
 		if e.Record.ID != old.Record.ID {
 			return fmt.Errorf("reset volume %s: %w", id, record.ErrConflict)
 		}
-		fresh.Provisional = e.Provisional
+		fresh.Provisional, fresh.Automatic = e.Provisional, e.Automatic
 		*e = fresh
 		return nil
 	})

@@ -38,6 +38,7 @@ import (
 
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/informers"
@@ -51,6 +52,8 @@ import (
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/sig-storage-lib-external-provisioner/v13/controller"
 
+	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/contract/volume/api/claimstatus"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -111,7 +114,7 @@ func (v *Volumes) Run(ctx context.Context, ready func()) error {
 	defer folders.Close()
 
 	// Informers of our own: the library adds an index to one of them, which ends the process when done twice.
-	factory := informers.NewSharedInformerFactoryWithOptions(v.cfg.Client, lookAgain, informers.WithTransform(withoutManagedFields))
+	factory := informers.NewSharedInformerFactoryWithOptions(v.cfg.Client, lookAgain, informers.WithTransform(forLibrary))
 	claims, volumes, classes := factory.Core().V1().PersistentVolumeClaims(), factory.Core().V1().PersistentVolumes(), factory.Storage().V1().StorageClasses()
 
 	// The library reports through events and return values; its log would say the same again.
@@ -165,10 +168,21 @@ func retries(first time.Duration) workqueue.TypedRateLimiter[string] {
 	return workqueue.NewTypedItemExponentialFailureRateLimiter[string](first, 5*time.Minute)
 }
 
-// withoutManagedFields leaves out of the caches what nobody here reads.
-func withoutManagedFields(obj any) (any, error) {
+// forLibrary leaves out of the caches what nobody here reads, and shows the library the claims of the default class that
+// are left to a node as its own. Given the other provisioner's name, it would take the finalizers off replicated volumes.
+func forLibrary(obj any) (any, error) {
 	if m, ok := obj.(metav1.Object); ok {
 		m.SetManagedFields(nil)
+	}
+	switch o := obj.(type) {
+	case *storagev1.StorageClass:
+		if o.Name == api.AutomaticClass && o.Provisioner == api.DriverName {
+			o.Provisioner = Provisioner
+		}
+	case *corev1.PersistentVolumeClaim:
+		if claimstatus.LeftToNode(o) {
+			o.Annotations["volume.kubernetes.io/storage-provisioner"] = Provisioner
+		}
 	}
 	return obj, nil
 }

@@ -38,7 +38,7 @@ func (s Site) Describe(e catalog.Entry, namespace, claim string) api.Volume {
 	for _, node := range r.Nodes {
 		v.Copies = append(v.Copies, s.copyOf(r, owner.Engine, node))
 	}
-	d := description{Site: s, record: r, owner: owner, copies: v.Copies, name: NameOf(v), tiedTo: e.TiedTo}
+	d := description{Site: s, record: r, owner: owner, copies: v.Copies, name: NameOf(v), tiedTo: e.TiedTo, automatic: e.Automatic}
 	v.Lost = d.lost()
 	v.UsedPercent, v.Full, v.Shortage = d.space()
 	if v.State, v.Problem = d.assess(); e.Filling() {
@@ -93,11 +93,12 @@ func seenBy(state *engine.State, node string) (engine.CopyState, bool) {
 // description is one volume while it is being described.
 type description struct {
 	Site
-	record record.Record
-	owner  Volume
-	copies []api.Copy
-	name   string
-	tiedTo string
+	record    record.Record
+	owner     Volume
+	copies    []api.Copy
+	name      string
+	tiedTo    string
+	automatic bool
 }
 
 func problem(cause, remedy string, args ...any) *api.Problem {
@@ -214,7 +215,7 @@ func (d description) shortfall() *api.Problem {
 		}
 	}
 	wanted := min(placement.Copies, len(d.Servers))
-	if d.tiedTo != "" {
+	if d.tiedTo != "" && (!d.automatic || !placement.Replicates(d.Servers)) {
 		wanted = 1
 	}
 	if current >= wanted {

@@ -16,6 +16,8 @@ import (
 type Node struct {
 	FreeBytes  int64 `json:"freeBytes"`
 	TotalBytes int64 `json:"totalBytes"`
+	// NoDriver is set if the host lacks what mounting a volume needs.
+	NoDriver bool `json:"noDriver,omitempty"`
 	// Volumes has every copy and engine on the node, by record ID.
 	Volumes map[string]Volume `json:"volumes,omitempty"`
 }

@@ -10,7 +10,8 @@ import (
 const (
 	growRemedy = "raise spec.resources.requests.storage of its claim, or delete data"
 	// ext4 adds inodes only with a whole block group.
-	inodeRemedy = "delete files, or raise spec.resources.requests.storage of its claim by at least 128Mi"
+	inodeRemedy     = "delete files, or raise spec.resources.requests.storage of its claim by at least 128Mi"
+	automaticRemedy = "delete data, or free disk space on its servers so that it can grow; if `atoll volume list` shows room, restart its pods"
 )
 
 // space returns the used share of whatever the volume runs out of first. The texts have no figures, because each new
@@ -22,6 +23,10 @@ func (d description) space() (percent int, full bool, shortage *api.Problem) {
 		blocks = api.NearlyFullPercent
 	}
 	percent = max(blocks, inodes)
+	growRemedy, inodeRemedy := growRemedy, inodeRemedy
+	if d.automatic {
+		growRemedy, inodeRemedy = automaticRemedy, automaticRemedy
+	}
 	switch node, disk := d.limitingDisk(); {
 	case u.OutOfBlocks():
 		return 100, true, problem("full: no space is left", growRemedy)

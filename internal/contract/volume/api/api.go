@@ -27,6 +27,8 @@ var (
 	// ErrInvalid means that a request can never succeed, and ErrSize that the reason is its size.
 	ErrInvalid = errors.New("invalid request")
 	ErrSize    = errors.New("size out of range")
+	// ErrNoDriver means that the node of a claim's first pod cannot mount replicated volumes.
+	ErrNoDriver = errors.New("its node cannot mount replicated volumes")
 	// ErrInUse means that the volume is mounted, or that another volume is still being filled from it.
 	ErrInUse = errors.New("the volume is in use")
 )
@@ -82,7 +84,8 @@ type Volume struct {
 
 	Owner   string `json:"owner"`   // the node that serves the volume
 	Mounted bool   `json:"mounted"` // on the owner
-	// TiedTo names the server that has the only copy of a volume whose class has copies: "1". No other can mount it.
+	// TiedTo names the server that has the only copy of a volume whose class has copies: "1", or of an automatic one at a
+	// small site. No other can mount it.
 	TiedTo string `json:"tiedTo,omitempty"`
 
 	// Lost means that no server of the site has a current copy: their nodes were removed, or have a blank disk. The

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	appsclient "k8s.io/client-go/kubernetes/typed/apps/v1"
 	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/utils/ptr"
 )
 
 // Annotation with the value "accepted" says that the data of a claim, or of a workload's claims, may be lost.
@@ -51,22 +52,29 @@ func (r Reader) Read(ctx context.Context) (Claims, error) {
 }
 
 func mayHoldData(claim corev1.PersistentVolumeClaim) bool {
-	owner := metav1.GetControllerOf(&claim)
-	// A StatefulSet that scales down also makes a pod the owner, and Kubernetes then deletes the claim.
-	ephemeral := owner != nil && owner.Kind == "Pod"
-	return claim.Spec.VolumeName != "" && claim.DeletionTimestamp == nil && !ephemeral && !Marked(&claim)
+	return claim.Spec.VolumeName != "" && claim.DeletionTimestamp == nil && !ephemeral(&claim) && !Marked(&claim)
 }
 
-// classify counts a claim as expendable only if every workload that uses it says so.
+// ephemeral is also true while a StatefulSet scales down and makes a pod the owner: Kubernetes then deletes the claim.
+func ephemeral(claim *corev1.PersistentVolumeClaim) bool {
+	owner := metav1.GetControllerOf(claim)
+	return owner != nil && owner.Kind == "Pod"
+}
+
+// accepted reports whether a claim is marked, or every workload that uses it.
+func accepted(claim *corev1.PersistentVolumeClaim, workloads []workload) bool {
+	var marked, unmarked bool
+	for _, w := range workloads {
+		if w.uses(claim) {
+			marked, unmarked = marked || Marked(w.meta), unmarked || !Marked(w.meta)
+		}
+	}
+	return Marked(claim) || (marked && !unmarked)
+}
+
 func classify(claims []corev1.PersistentVolumeClaim, workloads []workload) (sorted Claims) {
 	for _, claim := range claims {
-		var accepted, needed bool
-		for _, w := range workloads {
-			if w.uses(&claim) {
-				accepted, needed = accepted || Marked(w.meta), needed || !Marked(w.meta)
-			}
-		}
-		if name := claim.Namespace + "/" + claim.Name; mayHoldData(claim) && (needed || !accepted) {
+		if name := claim.Namespace + "/" + claim.Name; mayHoldData(claim) && !accepted(&claim, workloads) {
 			sorted.Needed = append(sorted.Needed, name)
 		} else {
 			sorted.Expendable = append(sorted.Expendable, name)
@@ -81,6 +89,7 @@ type workload struct {
 	meta      *metav1.ObjectMeta
 	volumes   []corev1.Volume
 	templates []corev1.PersistentVolumeClaim
+	replicas  int32 // of a StatefulSet
 }
 
 func (w workload) uses(claim *corev1.PersistentVolumeClaim) bool {
@@ -108,7 +117,7 @@ func (r Reader) workloads(ctx context.Context) (all []workload, err error) {
 		return nil, err
 	}
 	for _, o := range statefulSets.Items {
-		all = append(all, workload{&o.ObjectMeta, o.Spec.Template.Spec.Volumes, o.Spec.VolumeClaimTemplates})
+		all = append(all, workload{&o.ObjectMeta, o.Spec.Template.Spec.Volumes, o.Spec.VolumeClaimTemplates, ptr.Deref(o.Spec.Replicas, 1)})
 	}
 	return all, nil
 }
