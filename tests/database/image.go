@@ -65,10 +65,10 @@ func BuildImage(ctx context.Context, dir string) (string, error) {
 	return path, err
 }
 
-// WithClients returns the files of an image that stands in for Docker's postgres: with psql, pg_ctl and the user 999.
+// WithClients returns the files of an image that stands in for Docker's postgres: with psql, pg_ctl, pg_isready and the user 999.
 // Errors: ErrNotInstalled.
 func WithClients(ctx context.Context) (images.Root, error) {
-	root, err := collect(ctx, "psql", "pg_ctl")
+	root, err := collect(ctx, "psql", "pg_ctl", "pg_isready")
 	if err != nil {
 		return nil, err
 	}

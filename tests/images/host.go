@@ -2,6 +2,7 @@ package images
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -42,7 +43,7 @@ func (r Root) AddLinked(ctx context.Context, binaries ...string) error {
 	return r.Add(slices.Compact(paths)...)
 }
 
-// Pack writes an OCI archive with the files, all executable, and an empty /tmp. The entrypoint is /bin/sh.
+// Pack writes an OCI archive with the files, all executable, and an empty /tmp. The default entrypoint is /bin/sh.
 func (r Root) Pack(w io.Writer, image Image) error {
 	files := []file{{name: "tmp/", mode: 0o1777}}
 	made := map[string]bool{"/": true}
@@ -62,5 +63,5 @@ func (r Root) Pack(w io.Writer, image Image) error {
 	if err := writeTar(&layer, files); err != nil {
 		return err
 	}
-	return pack(w, image, "/bin/sh", layer.Bytes())
+	return pack(w, image, cmp.Or(image.Entrypoint, "/bin/sh"), layer.Bytes())
 }

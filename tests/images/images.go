@@ -39,6 +39,8 @@ type Image struct {
 	Labels  map[string]string // optional
 	// StopSignal replaces SIGTERM, if set.
 	StopSignal string
+	// Entrypoint replaces the shell of a Root, if set.
+	Entrypoint string
 }
 
 // All are the images of this repository, by the name of their archive.

@@ -42,6 +42,7 @@ const (
 	Gitea
 	Renovate
 	Restaurant
+	Charts
 	// FirstRelease to SixthRelease are binaries built from the Git history.
 	FirstRelease
 	SecondRelease
