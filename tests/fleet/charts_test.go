@@ -196,14 +196,9 @@ func (s *chartShop) loseNode(dead *lab.Node) {
 func (s *chartShop) loseSite() {
 	s.logf("=== the shop burns down, and is restored")
 	s.logf("%s", s.awaitShown(shopName, "Verdict: can trade"))
-	out, _, err := s.hub.try("fleet", "site", "backups", "check", shopName)
-	s.logf("the backup that nobody has ordered (%v):\n%s", err, out)
+	s.awaitCompleteBackup() // which nobody has ordered
 	backedUp := time.Now()
 	s.on(s.nodes[0], "backup", "now")
-	eventually(s.t, time.Minute, "a complete backup", func() error {
-		_, err := s.hub.ask("fleet", "site", "backups", "check", shopName)
-		return err
-	})
 	burnt := time.Now()
 	s.kill(s.nodes...)
 	for _, n := range s.nodes {
@@ -217,6 +212,14 @@ func (s *chartShop) loseSite() {
 	s.wantWrites(burnt, backedUp)
 	s.awaitCopies()
 	s.logf("%s", s.awaitShown(shopName, "Verdict: can trade"))
+}
+
+func (s *chartShop) awaitCompleteBackup() {
+	s.t.Helper()
+	eventually(s.t, 2*time.Minute, "a complete backup", func() error {
+		_, err := s.hub.ask("fleet", "site", "backups", "check", shopName)
+		return err
+	})
 }
 
 // wantWrites logs the longest gap since a fault. It fails if a write is lost that was acknowledged before a time.

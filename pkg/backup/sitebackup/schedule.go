@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"hash/fnv"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/robfig/cron/v3"
 
 	"github.com/atollhq/atoll/internal/contract/settings"
+	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
@@ -118,6 +120,21 @@ func (s *Service) whileWanted(ctx context.Context, spec *settings.Backups, pause
 	return wanted, func() { cancel(nil); watching.Wait() }
 }
 
+// firstVolumesAfter lets apps that start together create their claims and set up their databases.
+const firstVolumesAfter = time.Minute
+
+// firstVolumesDue starts a round for a new site's volumes, since its first backup precedes its apps. Later volumes wait
+// for the schedule: rounds for short-lived claims would push useful backups out.
+func (s *Service) firstVolumesDue(ctx context.Context, record *scheduleRecord, now time.Time) bool {
+	if !record.Done || len(record.Last) > 0 {
+		return false
+	}
+	volumes, err := s.cfg.Volumes.List(ctx)
+	return err == nil && slices.ContainsFunc(volumes, func(v api.Volume) bool {
+		return v.Claim != "" && !v.Snapshot && v.State != api.Filling && now.Sub(v.Created) >= firstVolumesAfter
+	})
+}
+
 // step makes an attempt if one is due.
 func (s *Service) step(ctx context.Context, spec *settings.Backups, record *scheduleRecord, attempts *backoff, requested bool) roundResult {
 	plan, err := newSchedule(spec, s.cfg.Site)
@@ -129,7 +146,7 @@ func (s *Service) step(ctx context.Context, spec *settings.Backups, record *sche
 		*record = scheduleRecord{Location: at, Since: now, Rekeys: record.Rekeys}
 	}
 	switch {
-	case s.repair.Swap(false) || requested || plan.due(record.Began, now):
+	case s.repair.Swap(false) || requested || plan.due(record.Began, now) || s.firstVolumesDue(ctx, record, now):
 		record.Began, record.Saved, record.Done, *attempts = now, nil, false, backoff{}
 	case record.Done || !attempts.due():
 		return roundResult{}

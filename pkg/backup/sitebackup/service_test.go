@@ -83,6 +83,20 @@ func TestOffCostsNothing(t *testing.T) {
 	})
 }
 
+func TestOnlyTheFirstVolumesAreBackedUpEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, t.TempDir(), newKey(t))
+		s.change(time.Minute, func() { s.leader = "n1" })
+		s.change(30*time.Second, func() { s.add("ledger", "n1") })
+		s.change(5*time.Minute, func() { s.add("queue", "n2") })
+		s.change(30*time.Minute, func() { s.add("scratch", "n2") })
+		backups := s.backups()
+		if len(backups) != 2 || part(backups[0], "shop/ledger").Name == "" || part(backups[0], "shop/queue").Name == "" {
+			t.Errorf("%+v", backups)
+		}
+	})
+}
+
 func TestScheduleAcrossLeadersAndOwners(t *testing.T) {
 	scenario(t, func(s *site, ledger *volume) {
 		first, err := s.servers["n1"].Status(s.Context())
