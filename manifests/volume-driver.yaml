@@ -20,6 +20,8 @@ rules:
   - {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [update]}
   # Whether a claim without a class stays local.
   - {apiGroups: [apps], resources: [deployments, statefulsets], verbs: [list]}
+  - {apiGroups: [apps], resources: [statefulsets/status], verbs: [patch]} # woken after a migration
+  - {apiGroups: [""], resources: [resourcequotas], verbs: [list]} # read before one
   - {apiGroups: [postgresql.cnpg.io], resources: [clusters], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

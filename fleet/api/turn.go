@@ -12,7 +12,7 @@ import (
 // SiteTurn is the last operation that disturbed a node of a site.
 // +k8s:openapi-gen=true
 type SiteTurn struct {
-	// Operation is reboot, host update, upgrade or retirement.
+	// Operation is reboot, host update, upgrade, retirement or volume migration.
 	Operation string `json:"operation"`
 	// Node is the disturbed node. It is cleared once the turn has ended and the node is no longer down.
 	Node string `json:"node,omitempty"`

@@ -26,7 +26,7 @@ func Command(s Streams, backup *cli.Command) *cli.Command {
 			"   atoll fleet site add store-0421 --label region=south --timezone America/Chicago\n   atoll fleet status",
 		Subcommands: slices.Concat(
 			[]*cli.Command{fleetLogin(s), fleetLogout(s), fleetWhoami(s), fleetStatus(s), fleetSite(s), fleetApp(s), fleetRelease(s), fleetRollout(s), fleetWindow(s), fleetWhy(s)},
-			[]*cli.Command{fleetAlerts(s), fleetAvailability(s), fleetReceiver(s), fleetService(s), fleetHost(s), fleetRun(s)},
+			[]*cli.Command{fleetAlerts(s), fleetAvailability(s), fleetReceiver(s), fleetService(s), fleetHost(s), fleetVolume(s), fleetRun(s)},
 			[]*cli.Command{fleetKubectl(s), fleetSSH(s), fleetTunnel(s), fleetRecording(s)},
 			[]*cli.Command{fleetAdopt(s), fleetLeave(s), fleetHub(s)},
 			[]*cli.Command{fleetInit(s), fleetClone(s), fleetEnroll(s), fleetMedia(s)},

@@ -37,6 +37,7 @@ func (v *variant) neededLevel(usesCopies func(*object) bool) (level int) {
 		{wire.CapabilityCertificates, hasOrHook(usesCertificates)},
 		{wire.CapabilityQuickChecks, sets("ingress") || has(limitsTradeCheck)},
 		{wire.CapabilityDurationFuncs, v.helm.atSite && v.helm.durationFuncs},
+		{wire.CapabilityMigration, hasOrHook(isMigration)},
 	} {
 		if need.applies {
 			level = max(level, need.level)
@@ -46,6 +47,8 @@ func (v *variant) neededLevel(usesCopies func(*object) bool) (level int) {
 }
 
 func isSettings(o *object) bool { return o.is(settings.Group, settings.Kind) }
+
+func isMigration(o *object) bool { return o.is(settings.Group, "VolumeMigration") }
 
 func isDevice(o *object) bool {
 	return o.is(settings.Group, "Device") || o.is(settings.Group, "DeviceModel")

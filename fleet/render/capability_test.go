@@ -42,3 +42,9 @@ func TestAppsAreHeldBackFromOldSites(t *testing.T) {
 		expectText(t, want+", no old site", outcomeOf(repoOf(with(app)...), sites[:1], render.Index{}), "!refused")
 	}
 }
+
+func TestAMigrationWaitsForTheUpgrade(t *testing.T) {
+	files := repoOf("move/app.yaml", "{}", "move/m.yaml", "apiVersion: atoll.dev/v1\nkind: VolumeMigration\nmetadata: {name: atoll}\nspec: {orderedAt: '2027-01-10T02:00:00Z'}\n")
+	sites := []render.Site{{Name: "current", Capability: new(wire.Capability)}, {Name: "old", Capability: new(wire.CapabilityQuickChecks)}}
+	expectText(t, "plan", mustRender(t, files, sites, render.Index{}).Plan.String(), "app move stays as it is on 1 site (old): the site needs an upgrade")
+}

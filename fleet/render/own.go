@@ -11,7 +11,7 @@ import (
 
 // addOwnKind learns the kinds that sites know besides those of Kubernetes.
 func (w *work) addOwnKind() error {
-	return errors.Join(w.addKindsOf("cluster-version.yaml"), w.addKindsOf("site-settings.yaml"), w.addKindsOf("devices.yaml"))
+	return errors.Join(w.addKindsOf("cluster-version.yaml"), w.addKindsOf("site-settings.yaml"), w.addKindsOf("devices.yaml"), w.addKindsOf("volume-migration.yaml"))
 }
 
 func (w *work) addKindsOf(ownKind string) error {

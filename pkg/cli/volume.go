@@ -33,7 +33,7 @@ func volumeCommand(s Streams) *cli.Command {
 }
 
 func replicatedVolumes(s Streams) volume.Commands {
-	return volume.Commands{Out: s.Out, Err: s.Err, Server: admin.Client{Socket: node.StatusSocket}, API: func(c *cli.Context) (kubernetes.Interface, error) {
+	return volume.Commands{In: s.In, Out: s.Out, Err: s.Err, Server: admin.Client{Socket: node.StatusSocket}, API: func(c *cli.Context) (kubernetes.Interface, error) {
 		client, _, err := siteAPI(c)
 		return client, err
 	}}

@@ -237,8 +237,12 @@ func (n *Node) runServer(ctx context.Context, site *siteServer, membership forma
 	parts.Add(n.runtimeClass(), run.Needs(own), run.Restartable())
 	parts.Add(n.forgetFormerBoxes(site), run.Needs(own))
 	parts.Add(registration.RevokeDeleted(n.informers, n.asController, n.log), run.Needs(own))
+	turns, err := n.addMigrationOrders(parts, site, own)
+	if err != nil {
+		return err
+	}
 	if !n.externalDatastore() { // without a group of our own nobody knows who is cut off
-		if err := n.addVolumes(parts, site, unpacked, store, own); err != nil {
+		if err := n.addVolumes(parts, site, turns, unpacked, store, own); err != nil {
 			return err
 		}
 		n.addFailover(parts, site, own)

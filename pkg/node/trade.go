@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/trade/verdict"
 )
@@ -17,10 +18,11 @@ func (n *Node) addTrade(g *run.Group, site *siteServer) error {
 		Peers: site.box.Client(), TokenServers: site.token.Servers(), BeganAlone: n.paths.BeganAlone, HadPeers: n.paths.HadPeers,
 		Admin: admin, Core: n.informers.Core().V1(), CorrectPods: n.endpoints.CorrectPods, Addresses: n.vip.Facts, Config: n.cfg,
 		NetworkConflicts: n.vip.NetworkConflicts, PodNetwork: n.probe.Fault, Firewalls: n.probe.Firewalls, Needed: n.needed,
+		Local: n.localByDefault(admin), Turn: func() operation.Turn { return n.sessions.site.Turn() },
 	}
 	if !n.externalDatastore() {
 		s.Store, s.Volumes, s.Backups = site.store, n.volumes.List, n.backups.Load().Status
-		s.Sickness = site.fitness.Sickness
+		s.Sickness, s.Enrolled = site.fitness.Sickness, n.backups.Load().Enrolled
 	}
 	g.Add(n.verdict.Join(s), run.Restartable())
 	return nil

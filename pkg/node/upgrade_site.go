@@ -62,15 +62,21 @@ func (n *Node) addClusterVersion(g *run.Group, site *siteServer, plan backup.Pla
 
 // siteUpgradeGate is restartGate with the windows and the hold of a site that has a hub.
 func (n *Node) siteUpgradeGate(ctx context.Context, labels map[string]string) string {
+	if reason := n.windowGate(ctx, labels); reason != "" {
+		return reason
+	}
+	return n.restartGate(ctx)
+}
+
+// windowGate says why the windows or the hold of a site with a hub postpone the app that labels name, or returns "".
+func (n *Node) windowGate(ctx context.Context, labels map[string]string) string {
 	n.mu.Lock()
 	gate := n.upgradeGate
 	n.mu.Unlock()
-	if gate != nil {
-		if reason := gate(ctx, labels); reason != "" {
-			return reason
-		}
+	if gate == nil {
+		return ""
 	}
-	return n.restartGate(ctx)
+	return gate(ctx, labels)
 }
 
 // restartGate says why power, volumes or another operation allow no server to restart now, or returns "".

@@ -27,7 +27,7 @@ import (
 const volumeReportPath = "/v1-atoll/volumes"
 
 // addVolumes adds the replicated volumes. own is ready when the API knows their rights.
-func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *run.Handle) error {
+func (n *Node) addVolumes(g *run.Group, site *siteServer, turns migrate.Turns, unpacked, store, own *run.Handle) error {
 	// As administrator, because the snapshot controller installs its CustomResourceDefinitions.
 	cfg, err := clientcmd.BuildConfigFromFlags("", n.paths.AdminKubeconfig)
 	if err != nil {
@@ -51,7 +51,7 @@ func (n *Node) addVolumes(g *run.Group, site *siteServer, unpacked, store, own *
 		Quorum:  func() bool { return site.store.Status().Group.Leader != 0 },
 		Members: site.volumeMembers, Peers: site.box.Client(), Recovery: n.sessions.recovery.Last,
 		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild, WithoutClass: n.cfg.Disabled(config.ReplicatedStorage),
-		LocateVolume: localpath.Locator(n.cfg.StoragePath()), Admit: snapshotter.AdmitClaim, WithoutDefault: !n.hasAutomaticClass(),
+		LocateVolume: localpath.Locator(n.cfg.StoragePath()), Admit: snapshotter.AdmitClaim, WithoutDefault: !n.hasAutomaticClass(), Turns: turns,
 	}, n.log)
 	n.mu.Lock()
 	n.volumes = volumes

@@ -38,6 +38,8 @@ const (
 	CannotRestart     TradeCause = "CannotRestart"
 	BackupFailing     TradeCause = "BackupFailing"
 	NoBackups         TradeCause = "NoBackups"
+	LocalData         TradeCause = "LocalData"
+	VolumeMigrating   TradeCause = "VolumeMigrating"
 	OnBattery         TradeCause = "OnBattery"
 	LowBattery        TradeCause = "LowBattery"
 	UPSFault          TradeCause = "UPSFault"

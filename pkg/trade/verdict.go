@@ -31,6 +31,11 @@ type Facts struct {
 	Backups  *volumeapi.Problem
 	// Unsaved are the claims with data at a site whose fleet has neither turned backups on nor declined them.
 	Unsaved []string
+	// Local are the claims that are local only by default, and Enrolled says that a fleet's command moves them.
+	Local    []string
+	Enrolled bool
+	// MigratingOn is the server that has stopped an app to move its claim.
+	MigratingOn string
 	// Checks has an entry for each declared check.
 	Checks     []Result
 	Hardware   Hardware
@@ -74,6 +79,7 @@ func Decide(f Facts) status.Trade {
 	// A missing server explains a missing copy, and a lost quorum explains everything.
 	reasons = slices.Concat(f.Hardware.powerReasons(), f.sicknessReasons(), f.serverReasons(), f.voterReasons(), reasons, f.Restarts.reasons())
 	reasons = slices.Concat(reasons, f.backupReasons(), f.Hardware.faultReasons(), f.forwardingReasons(), f.retainedReasons(), f.unsavedReasons())
+	reasons = append(f.withMigration(reasons), f.localReasons()...)
 	stops := slices.ContainsFunc(reasons, func(r reason) bool { return r.stops })
 	slices.SortStableFunc(reasons, func(a, b reason) int { return cmp.Compare(a.rank(), b.rank()) })
 

@@ -95,6 +95,7 @@ type shop struct {
 	sales     *salesLog
 	token     string // with which blank nodes join
 	recipient string // of the backups
+	localData bool   // see shopOptions
 	// equip, if set, adds files to each blank replacement.
 	equip func(...*lab.Node)
 }
@@ -137,6 +138,8 @@ type shopOptions struct {
 	customers bool
 	// restaurant gives the nodes the image for openRestaurant, whose clients take the place of the pooled till.
 	restaurant bool
+	// localData says that editFiles gives the database a local volume.
+	localData bool
 	// editFiles may change the files of pushShop.
 	editFiles func(files map[string]string)
 }
@@ -163,7 +166,7 @@ func openShop(t *testing.T, o shopOptions) *shop {
 		options.Sites = 2
 	}
 	l := lab.New(t, options)
-	s := &shop{chain: &chain{t: t, hub: hubInLab(t, l)}, lab: l, site: l.Site(1), nodes: l.Site(1).Nodes()}
+	s := &shop{chain: &chain{t: t, hub: hubInLab(t, l)}, lab: l, site: l.Site(1), nodes: l.Site(1).Nodes(), localData: o.localData}
 	s.vip = s.nodes[0].Address().Prev().Prev()
 	s.nodes = s.nodes[:len(s.nodes)-o.spareNodes]
 	s.key, s.recipient = keyFile(t)
@@ -388,7 +391,7 @@ func (s *shop) awaitWhole() {
 				return err
 			}
 		}
-		if list, err := s.nodes[0].Exec(s.t.Context(), "atoll", "volume", "list"); err != nil || !threeCurrentCopies.MatchString(list) {
+		if list, err := s.nodes[0].Exec(s.t.Context(), "atoll", "volume", "list"); err != nil || (!s.localData && !threeCurrentCopies.MatchString(list)) {
 			return errors.Join(errors.New(list), err)
 		}
 		return nil

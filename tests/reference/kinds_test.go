@@ -56,7 +56,7 @@ func kindsPage(t *testing.T) string {
 			kinds = append(kinds, kind{k.Name(), version.String(), types[model].Schema})
 		}
 	}
-	for _, file := range append(glob(t, "manifests/hub/*.yaml"), "manifests/cluster-version.yaml", "manifests/site-settings.yaml", "manifests/devices.yaml") {
+	for _, file := range append(glob(t, "manifests/hub/*.yaml"), "manifests/cluster-version.yaml", "manifests/site-settings.yaml", "manifests/devices.yaml", "manifests/volume-migration.yaml") {
 		for document := range strings.SplitSeq(read(t, file), "\n---\n") {
 			var d definition
 			must(t, yaml.Unmarshal([]byte(document), &d))

@@ -152,7 +152,7 @@ func Judge(r cluster.Ref, o *unstructured.Unstructured) Verdict {
 	text := fmt.Sprintf("%s: %s", r, strings.TrimSuffix(result.Message, "."))
 	switch result.Status {
 	case status.CurrentStatus:
-		if r.Group == "atoll.dev" && r.Kind == "ClusterVersion" && !isObserved(o) { // to kstatus it is well until somebody says something else
+		if isOrder(r) && !isObserved(o) { // to kstatus it is well until somebody says something else
 			return Verdict{wire.StateProgressing, fmt.Sprintf("%s: the site has not begun with it", r)}
 		}
 		if r.Group == "batch" && r.Kind == "Job" && !isComplete(o) { // to kstatus it is well as soon as it runs

@@ -223,12 +223,17 @@ func ScaledToZero(ctx context.Context, c *cluster.Cluster, refs []cluster.Ref, m
 	return all
 }
 
-// reasonPostponed is on the conditions of a ClusterVersion while UpgradeGate is closed (pkg/upgrade/rolling).
+// isOrder reports whether the site's leader carries an object out step by step, in the site's windows.
+func isOrder(r cluster.Ref) bool {
+	return r.GroupKind() == "atoll.dev/ClusterVersion" || r.GroupKind() == "atoll.dev/VolumeMigration"
+}
+
+// reasonPostponed is on the conditions of an order while UpgradeGate is closed.
 const reasonPostponed = "Postponed"
 
-// UpgradePostponed reports whether one of the objects is a ClusterVersion that waits for UpgradeGate.
-func UpgradePostponed(ctx context.Context, c *cluster.Cluster, objects []cluster.Ref) bool {
-	i := slices.IndexFunc(objects, func(r cluster.Ref) bool { return r.GroupKind() == "atoll.dev/ClusterVersion" })
+// Postponed reports whether one of the objects is a ClusterVersion or a VolumeMigration that waits for UpgradeGate.
+func Postponed(ctx context.Context, c *cluster.Cluster, objects []cluster.Ref) bool {
+	i := slices.IndexFunc(objects, isOrder)
 	if i < 0 {
 		return false
 	}

@@ -213,8 +213,8 @@ func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verd
 	}
 	w.noteStartup(ctx, c.Site(), f.Starting, f.Refused, s)
 	s.waitForImages(f.Pulls, time.Now())
-	// While an upgrade waits for a window, the clocks restart, so that the app has its whole deadline afterwards.
-	if s.postponed = health.UpgradePostponed(ctx, s.c, s.objects); s.postponed {
+	// While an upgrade or a migration waits for a window, the clocks restart, so that the app has its whole deadline afterwards.
+	if s.postponed = health.Postponed(ctx, s.c, s.objects); s.postponed {
 		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
 	}
 	late := s.late(key)

@@ -44,9 +44,11 @@ const (
 	CapabilityQuickChecks = 14
 	// CapabilityDurationFuncs adds the duration functions of Helm 4.3 to the charts that a site renders.
 	CapabilityDurationFuncs = CapabilityQuickChecks
+	// CapabilityMigration adds VolumeMigration.
+	CapabilityMigration = 15
 
 	// Capability is the level of this binary.
-	Capability = CapabilityQuickChecks
+	Capability = CapabilityMigration
 )
 
 // OldestRelease is the release before this one, and OldestCapability its level. A site below that is outdated.

@@ -73,6 +73,26 @@ func (r Remote) Clone(ctx context.Context, dir string, progress io.Writer) error
 	return nil
 }
 
+// Publish commits all changes of a clone and pushes them. user is the author if Git knows none. The hub's answer goes to
+// progress.
+func (r Remote) Publish(ctx context.Context, dir, user, subject string, progress io.Writer) error {
+	commit := []string{"commit", "--quiet", "--allow-empty", "--message", subject}
+	if _, err := r.run(ctx, dir, "var", "GIT_COMMITTER_IDENT"); err != nil {
+		commit = append([]string{"-c", "user.name=" + user, "-c", "user.email=" + user}, commit...)
+	}
+	for _, step := range [][]string{{"add", "--all", "--force"}, commit} {
+		if _, err := r.run(ctx, dir, step...); err != nil {
+			return err
+		}
+	}
+	cmd := r.command(ctx, "push", remoteName, "HEAD")
+	cmd.Dir, cmd.Stderr = dir, progress
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("push to %s: %w", r.URL(), err)
+	}
+	return nil
+}
+
 // InWorkingCopy reports whether a directory is in a Git working copy, at any depth.
 func InWorkingCopy(dir string) bool {
 	dir, err := filepath.Abs(dir)

@@ -100,3 +100,15 @@ func TestASingleServerIsAwayForItsReboot(t *testing.T) {
 	w.run(70 * time.Second)
 	w.expectSome("is offline; the host update patches of node n1 is overdue")
 }
+
+func TestAMigrationPagesOnlyIfTheAppStaysAway(t *testing.T) {
+	w := newWorld(t, 1)
+	w.sites[0].Status.TakeTurn(wire.Turn{Operation: "volume migration", Node: "n1"}, w.now)
+	w.setVerdict(0, wire.CannotTrade, "VolumeMigrating", "an app is stopped")
+	w.run(5 * time.Minute)
+	w.expect()
+	w.sites[0].Status.TakeTurn(wire.Turn{}, w.now)
+	w.setVerdict(0, wire.CannotTrade, "AppStopped", "db is not running")
+	w.run(2 * time.Minute)
+	w.expectSome("cannot trade: AppStopped")
+}

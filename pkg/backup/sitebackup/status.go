@@ -44,6 +44,12 @@ func (s *Service) state(ctx context.Context) (*state, error) {
 	return &state{record, plan, volumes, readBack, spec.VerifyInterval()}, errors.Join(planErr, recordErr, listErr, readBackErr)
 }
 
+// Enrolled reports whether the site belongs to a fleet.
+func (s *Service) Enrolled() bool {
+	hub, _ := s.offers()
+	return hub != nil && hub.Site() != ""
+}
+
 // Status implements api.Backups.
 func (s *Service) Status(ctx context.Context) (api.BackupStatus, error) {
 	st, err := s.state(ctx)
@@ -51,8 +57,7 @@ func (s *Service) Status(ctx context.Context) (api.BackupStatus, error) {
 		return api.BackupStatus{}, err
 	}
 	if st == nil {
-		hub, _ := s.offers()
-		return api.BackupStatus{Unconfigured: hub != nil && hub.Site() != ""}, nil
+		return api.BackupStatus{Unconfigured: s.Enrolled()}, nil
 	}
 	now := time.Now()
 	problem := cmp.Or(s.recoveryProblem(ctx), st.problem(now), st.readBack.problem(st.verifyEvery, now))

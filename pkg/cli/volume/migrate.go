@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
@@ -28,12 +29,12 @@ func (v Commands) migrate() *cli.Command {
 		Name:      "migrate",
 		Usage:     "move a local-path claim to a replicated volume, under the same claim name",
 		ArgsUsage: "NAMESPACE/CLAIM",
-		Description: "The pods that use the claim are stopped while its directory is copied, and then start on the new volume. The old\n" +
-			"directory is kept until you delete it. The server that holds the directory does the work and resumes it after a\n" +
-			"restart, so this command is safe to interrupt; run it again to see the outcome.\n\n" +
+		Description: "The directory is copied while the app runs. The pods that use the claim stop for the last changes, and then start\n" +
+			"on the new volume. The old directory is kept until you delete it. The server that holds the directory does the work\n" +
+			"and resumes it after a restart, so this command is safe to interrupt; run it again to see the outcome.\n\n" +
 			"Example:\n\n   sudo atoll volume migrate shop/data-ledger-0 --yes",
 		Flags: append([]cli.Flag{
-			&cli.StringFlag{Name: "class", Usage: "StorageClass of the new volume", Value: api.ClassName}, yesFlag(),
+			&cli.StringFlag{Name: "class", Usage: "StorageClass of the new volume (default: " + api.AutomaticClass + ", or " + api.ClassName + " at a site without it)"}, yesFlag(),
 		}, config.FlagsNamed("data-dir")...),
 		Action: func(c *cli.Context) error {
 			namespace, name, _ := strings.Cut(c.Args().First(), "/")
@@ -93,6 +94,12 @@ func (m migration) oldVolume(ctx context.Context) (*corev1.PersistentVolume, err
 
 func (m migration) request(c *cli.Context, old *corev1.PersistentVolume) error {
 	ctx, class := c.Context, c.String("class")
+	if class == "" {
+		class = api.AutomaticClass
+		if _, err := m.client.StorageV1().StorageClasses().Get(ctx, class, metav1.GetOptions{}); apierrors.IsNotFound(err) {
+			class = api.ClassName
+		}
+	}
 	if found, err := m.client.StorageV1().StorageClasses().Get(ctx, class, metav1.GetOptions{}); err != nil || found.Provisioner != api.DriverName {
 		return remedy.Wrap(errors.Join(fmt.Errorf("%q is not a class of replicated volumes", class), err), "`atoll kubectl get storageclass` shows those of %s", api.DriverName)
 	}
@@ -104,16 +111,14 @@ func (m migration) request(c *cli.Context, old *corev1.PersistentVolume) error {
 		return remedy.Wrap(fmt.Errorf("the claim's directory is on the agent %s, and only servers can mount replicated volumes", node.Name),
 			"create a replicated claim, and copy the data over the network with two pods or with `atoll kubectl cp`")
 	}
-	if err := confirm(c, "the pods that use %s would be stopped while %s is copied on %s", m.claim, old.Spec.Local.Path, node.Name); err != nil {
+	if err := confirm(c, "the pods that use %s would be stopped while the last changes of %s are copied on %s", m.claim, old.Spec.Local.Path, node.Name); err != nil {
 		return err
 	}
-	patch := func(key, value string) []byte {
-		return fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, key, value)
-	}
 	_, err = m.client.CoreV1().PersistentVolumeClaims(m.claim.Namespace).Patch(ctx, m.claim.Name, types.MergePatchType,
-		patch(claims.MigrateTo, fmt.Sprintf("%q", class)), metav1.PatchOptions{})
+		fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q,%q:null}}}`, claims.MigrateTo, class, migrate.Ordered), metav1.PatchOptions{})
 	if err == nil && old.Annotations[migrate.Failed] != "" {
-		_, err = m.client.CoreV1().PersistentVolumes().Patch(ctx, old.Name, types.MergePatchType, patch(migrate.Failed, "null"), metav1.PatchOptions{})
+		_, err = m.client.CoreV1().PersistentVolumes().Patch(ctx, old.Name, types.MergePatchType,
+			fmt.Appendf(nil, `{"metadata":{"annotations":{%q:null}}}`, migrate.Failed), metav1.PatchOptions{})
 	}
 	if err == nil {
 		fmt.Fprintf(m.Err, "%s migrates the claim, and goes on if this command is interrupted.\n", node.Name)

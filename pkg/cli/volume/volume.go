@@ -19,7 +19,6 @@ import (
 	"github.com/atollhq/atoll/pkg/status"
 	"github.com/atollhq/atoll/pkg/volume/admin"
 	"github.com/atollhq/atoll/pkg/volume/migrate"
-	"github.com/atollhq/atoll/pkg/volume/migrate/copytree"
 	"github.com/atollhq/atoll/pkg/volume/report"
 )
 
@@ -33,6 +32,7 @@ type Server interface {
 
 // Commands has what the commands need.
 type Commands struct {
+	In       io.Reader
 	Out, Err io.Writer
 	Server   Server
 	API      func(*cli.Context) (kubernetes.Interface, error)
@@ -56,7 +56,7 @@ func (v Commands) All() []*cli.Command {
 			if c.NArg() != 2 {
 				return argument.Wrong(errors.New("this command is run by a migration, with two directories"))
 			}
-			return copytree.Copy(c.Args().Get(0), c.Args().Get(1))
+			return migrate.CopyAsChild(c.Args().Get(0), c.Args().Get(1), v.In, v.Out)
 		}},
 	}
 }

@@ -220,6 +220,10 @@ func reasonWords(r status.TradeReason) string {
 		return "Backups do not work."
 	case status.NoBackups:
 		return "The shop's data has no backups."
+	case status.LocalData:
+		return "Some of the shop's data is on one computer only."
+	case status.VolumeMigrating:
+		return "The shop's data is being moved. Sales resume by themselves."
 	case status.ForwardingFailing:
 		return "Messages from the shop's devices do not all reach the head office."
 	case status.OnBattery:

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/atollhq/atoll/internal/contract/expiry"
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/run"
@@ -65,7 +66,11 @@ type Site struct {
 	// Volumes and Backups are nil with an external datastore.
 	Volumes func(context.Context) ([]volumeapi.Volume, error)
 	Backups func(context.Context) (volumeapi.BackupStatus, error)
-	Log     *slog.Logger
+	// Local picks the claims that are local only by default. It is nil if the site has no class to move them to.
+	Local    func(context.Context, []corev1.PersistentVolumeClaim) ([]corev1.PersistentVolumeClaim, error)
+	Enrolled func() bool // nil with an external datastore
+	Turn     func() operation.Turn
+	Log      *slog.Logger
 }
 
 // Service answers for the site. The zero value says that the server is starting.
@@ -103,6 +108,7 @@ type member struct {
 	synced  []func() bool
 
 	expiring  expiring
+	local     atomic.Pointer[localClaims]
 	hurriedAt atomic.Pointer[time.Time] // by this server's own agent
 }
 
@@ -145,6 +151,9 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	listing.Go(func() { f.VirtualIP.Refused = s.refusedVirtualIP(ctx, m.Settings()) })
 	m.askServers(ctx, &f)
 	listing.Wait()
+	if t := m.Turn(); t.Operation == operation.Migration {
+		f.MigratingOn = t.Node
+	}
 	f.PodNetwork, f.NodesDown = m.podNetwork(f), m.nodesDown(f)
 	if read := s.released.Load(); read != nil && !f.NoQuorum && f.WantsReleases() {
 		f.Released = (*read)(context.WithoutCancel(ctx)) // a silent server may have used up the time; read has its own limit

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -56,9 +57,35 @@ func (m *member) listWorkloads(ctx context.Context, f *trade.Facts) {
 	if backups.Unconfigured && len(f.Claims) > 0 {
 		f.Unsaved, err = m.unsavedClaims(ctx)
 	}
+	f.Local, f.Enrolled = m.localClaims(ctx, f.Claims), m.Enrolled()
 	if f.Backups = backups.Problem; err != nil {
 		f.Unlisted = "the state of the volumes and their backups is not known on " + m.Node
 	}
+}
+
+// localClaims is a recent answer of Site.Local, which lists all workloads for each claim.
+type localClaims struct {
+	names []string
+	at    time.Time
+}
+
+// localClaims keeps its last answer after an error: a risk that lasts for months is no reason to doubt the trade.
+func (m *member) localClaims(ctx context.Context, all []corev1.PersistentVolumeClaim) (names []string) {
+	const freshFor = 10 * time.Second
+	last := ptr.Deref(m.local.Load(), localClaims{})
+	if m.Local == nil || time.Since(last.at) < freshFor {
+		return last.names
+	}
+	local, err := m.Local(ctx, all)
+	if err != nil {
+		return last.names
+	}
+	for _, claim := range local {
+		names = append(names, claim.Namespace+"/"+claim.Name)
+	}
+	slices.Sort(names)
+	m.local.Store(&localClaims{names, time.Now()})
+	return names
 }
 
 // pods returns all pods in a stable order, with the readiness that this node observes while none can be stored.

@@ -86,8 +86,9 @@ type Config struct {
 	// WithoutClass leaves out the class replicated, and WithoutDefault the class automatic. The site's own classes and
 	// existing volumes work all the same.
 	WithoutClass, WithoutDefault bool
-	// CopyTree and LocateVolume are described at migrate.Migrator.
-	CopyTree     func(ctx context.Context, from, to string) error
+	// CopyTree, Turns and LocateVolume are described at migrate.Migrator.
+	CopyTree     func(ctx context.Context, from, to string, stop func() error) error
+	Turns        migrate.Turns
 	LocateVolume func(*corev1.PersistentVolume) string
 	// Admit may keep a claim from a new or a larger volume.
 	Admit claims.Admission
@@ -274,7 +275,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 	provisioner := &claims.Reconciler{Objects: c.objects, Client: c.cfg.Client, Events: recorder, Site: c, Resolve: c.resolve, Admit: c.cfg.Admit, Log: c.log}
 	migrator := &migrate.Migrator{
 		Objects: c.objects, Node: c.cfg.Node, Client: c.cfg.Client, Events: recorder, Site: c,
-		Copy: c.cfg.CopyTree, LocateVolume: c.cfg.LocateVolume, Log: c.log,
+		Copy: c.cfg.CopyTree, Turns: c.cfg.Turns, LocateVolume: c.cfg.LocateVolume, Log: c.log,
 	}
 	site := &siteLoop{Controller: c, events: recorder, workers: workers}
 	repeat := func(wake <-chan struct{}, pass func(context.Context)) {

@@ -1,16 +1,18 @@
 // Package migrate moves a local-path claim to a replicated volume, under the same claim name.
 //
-// The server that holds the directory does the work when the claim has the annotation atoll.dev/migrate-to. It never
-// edits a workload, so it does not conflict with what applies workloads from Git:
+// The server that holds the directory does the work when the claim has the annotation atoll.dev/migrate-to. It
+// changes no workload's spec, so it does not conflict with what applies workloads from Git:
 //
-//  1. It creates and mounts the new volume while the app still runs, and saves a plan on the old PersistentVolume.
-//  2. It deletes the claim, which a finalizer of its own keeps, and then the pods. No pod starts with a deleted claim.
-//  3. It copies the directory, and creates the new PersistentVolume, reserved for the claim's name. That is the commit.
+//  1. It saves a plan on the old PersistentVolume, and copies the directory to the new volume while the app runs.
+//  2. It takes the site's turn. It deletes the claim, which a finalizer of its own keeps, and then the pods. No pod
+//     starts with a deleted claim.
+//  3. It copies what has changed, and creates the new PersistentVolume, reserved for the claim's name. That is the commit.
 //  4. It releases the finalizer and creates the claim again. Should a StatefulSet or the fleet agent be faster, the
 //     reservation binds their claim to the same volume, so no pod ever sees an empty one.
 //
 // Each pass derives the step from those objects, so a crash repeats one step at most. If the copy fails, step 4 binds the
-// claim to the old volume again. The old directory is never changed.
+// claim to the old volume again. Removing the annotation before step 2 withdraws the request. The old directory is
+// never changed.
 package migrate
 
 import (
@@ -47,6 +49,8 @@ const (
 	// Failed on the old PersistentVolume says why the claim has not moved. No attempt is made while it is there, so a
 	// request that stays in Git cannot stop the app again and again.
 	Failed = "atoll.dev/migration-failed"
+	// Ordered on a claim says that the site's VolumeMigration has made the request, which then waits for the site's window.
+	Ordered = "atoll.dev/migration-ordered"
 
 	holdFinalizer = "atoll.dev/migration"
 
@@ -77,7 +81,8 @@ type Migrator struct {
 	Events record.EventRecorder
 	Site   Volumes
 	// Copy is copytree.Copy in a child process: a write to a volume can block until atoll changes its record.
-	Copy func(ctx context.Context, from, to string) error
+	Copy  func(ctx context.Context, from, to string, stop func() error) error
+	Turns Turns
 	// LocateVolume returns the directory of a local volume, which may have moved from the path in its spec.
 	LocateVolume func(*corev1.PersistentVolume) string
 	Log          *slog.Logger
@@ -98,6 +103,9 @@ func (m *Migrator) Reconcile(ctx context.Context) {
 				delete(pv.Annotations, claims.MigrationPlan)
 				pv.Annotations[Failed] = errNamespaceGone.Error()
 			})
+		}
+		if err == nil {
+			delete(m.delays, pv.Name)
 		}
 		if err == nil || ctx.Err() != nil || m.delays[pv.Name] == err.Error() {
 			continue
@@ -139,15 +147,32 @@ func (m *Migrator) migrate(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	_, err = m.Client.CoreV1().PersistentVolumes().Get(ctx, p.Spec.ID, metav1.GetOptions{})
+	t := &turn{Turns: m.Turns}
+	defer t.stopRenewing()
+	if claim, err := m.claimInUse(ctx, p); err != nil {
+		return err
+	} else if claim == nil {
+		t.keep(ctx)
+	}
+	if err := m.carryOut(ctx, old, p, t); err != nil {
+		return err
+	}
+	m.wakeStatefulSets(ctx, p.Claim)
+	t.release(ctx)
+	return nil
+}
+
+// carryOut returns nil when the claim is bound to one of its two volumes, and the plan is gone.
+func (m *Migrator) carryOut(ctx context.Context, old *corev1.PersistentVolume, p plan, t *turn) error {
+	_, err := m.Client.CoreV1().PersistentVolumes().Get(ctx, p.Spec.ID, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) && old.Annotations[Failed] == "" {
-		err = m.fill(ctx, old, p)
+		err = m.fill(ctx, old, p, t)
 		if cause, ok := errors.AsType[failure](err); ok && ctx.Err() == nil {
 			old, err = m.fail(ctx, old.Name, cause)
 		}
 	}
 	switch {
-	case old != nil && old.Annotations[Failed] != "":
+	case old != nil && old.Annotations[Failed] != "", errors.Is(err, errWithdrawn):
 		return m.rollBack(ctx, old, p)
 	case err != nil:
 		return err
@@ -204,6 +229,9 @@ func (m *Migrator) plan(ctx context.Context, old *corev1.PersistentVolume) (p pl
 	if p.Claim, err = m.Client.CoreV1().PersistentVolumeClaims(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{}); err != nil {
 		return p, err
 	}
+	if err := m.admit(ctx, p.Claim); err != nil {
+		return p, err
+	}
 	name := p.Claim.Annotations[claims.MigrateTo]
 	if p.Class, err = m.Client.StorageV1().StorageClasses().Get(ctx, name, metav1.GetOptions{}); err != nil && !apierrors.IsNotFound(err) {
 		return p, err
@@ -214,6 +242,9 @@ func (m *Migrator) plan(ctx context.Context, old *corev1.PersistentVolume) (p pl
 	p.Class.ObjectMeta = metav1.ObjectMeta{Name: name}
 	if p.Spec, err = claims.SpecOf(p.Claim, p.Class); err != nil {
 		return p, failure{err}
+	}
+	if err := m.checkQuotas(ctx, p); err != nil {
+		return p, err
 	}
 	pods, err := m.podsOf(ctx, p.Claim)
 	if err != nil {
@@ -226,7 +257,7 @@ func (m *Migrator) plan(ctx context.Context, old *corev1.PersistentVolume) (p pl
 	}
 	bytes, entries, err := copytree.Measure(m.LocateVolume(old))
 	if err == nil {
-		p.Spec.SizeBytes, err = api.RoundSize(sizeFor(p.Spec.SizeBytes, bytes, entries))
+		p.Spec, err = sized(p.Spec, bytes, entries)
 	}
 	if err != nil {
 		return p, failure{fmt.Errorf("measure the directory: %w", err)}
@@ -236,23 +267,30 @@ func (m *Migrator) plan(ctx context.Context, old *corev1.PersistentVolume) (p pl
 	return p, nil
 }
 
-// sizeFor leaves a third of the new volume for ext4 and for growth. local-path enforces no size, so a directory can be
-// far larger than its claim.
-func sizeFor(requestBytes, usedBytes, entries int64) int64 {
+// sized leaves at least a third of the new volume for ext4 and for growth. local-path enforces no size, so a directory can
+// be far larger than its claim. An automatic volume grows when it is half full, so it asks for twice that.
+func sized(spec api.Spec, usedBytes, entries int64) (api.Spec, error) {
 	const bytesPerInode = 16 << 10 // as package ext4 formats
-	return max(requestBytes, max(usedBytes, entries*bytesPerInode)*3/2+api.MinSizeBytes)
+	least, err := api.RoundSize(max(usedBytes, entries*bytesPerInode)*3/2 + api.MinSizeBytes)
+	if spec.SizeBytes = max(spec.SizeBytes, least); spec.Automatic {
+		spec.SizeBytes, spec.LeastBytes = max(spec.SizeBytes, min(2*least, api.MaxSizeBytes)), least
+	}
+	return spec, err
 }
 
 // fresh returns the claim as it was before it was bound.
 func (p plan) fresh() *corev1.PersistentVolumeClaim {
 	old := p.Claim.DeepCopy()
 	maps.DeleteFunc(old.Annotations, func(key, _ string) bool {
-		return key == claims.MigrateTo || strings.HasPrefix(key, "pv.kubernetes.io/") || strings.HasPrefix(key, "volume.kubernetes.io/") ||
+		return key == claims.MigrateTo || key == Ordered || strings.HasPrefix(key, "pv.kubernetes.io/") || strings.HasPrefix(key, "volume.kubernetes.io/") ||
 			strings.HasPrefix(key, "volume.beta.kubernetes.io/")
 	})
 	class := claims.ClassOf(p.Claim)
 	// The volume name stays empty, as the claim's manifest has it: the volume's reservation binds the two.
 	old.Spec.VolumeName, old.Spec.StorageClassName = "", &class
+	if !namesClass(p.Claim) { // or a failed migration would turn the default into a choice
+		old.Spec.StorageClassName = nil
+	}
 	return &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: old.Namespace, Name: old.Name, Labels: old.Labels, Annotations: old.Annotations,

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -38,6 +39,19 @@ type cluster struct {
 	crashAt  int
 	eager    bool // a StatefulSet creates the claim again as soon as it is gone
 	copyErr  error
+	closed   string // the reason of a postponement
+	turn     atomic.Bool
+	between  func() // runs between the passes
+}
+
+func (c *cluster) Postponed(context.Context, bool) string { return c.closed }
+func (c *cluster) Begin(context.Context) error            { c.turn.Store(true); return nil }
+func (c *cluster) End(context.Context)                    { c.turn.Store(false) }
+func (c *cluster) Closed(context.Context) bool            { return false }
+
+func (c *cluster) running() bool {
+	_, err := c.client.Tracker().Get(corev1.SchemeGroupVersion.WithResource("pods"), "shop", "db-0")
+	return err == nil
 }
 
 func (c *cluster) Create(_ context.Context, spec api.Spec) (api.Volume, error) {
@@ -145,10 +159,16 @@ func (c *cluster) reconcile() {
 	(&migrate.Migrator{
 		LocateVolume: func(pv *corev1.PersistentVolume) string { return pv.Spec.Local.Path },
 		Objects:      claims.Objects{Claims: listers.NewPersistentVolumeClaimLister(cached), Volumes: listers.NewPersistentVolumeLister(volumes)},
-		Node:         "n1", Client: c.client, Events: &record.FakeRecorder{}, Site: c, Log: slog.New(slog.DiscardHandler),
-		Copy: func(_ context.Context, from, to string) error {
-			if _, err := c.client.Tracker().Get(corev1.SchemeGroupVersion.WithResource("pods"), "shop", "db-0"); err == nil || c.claim().DeletionTimestamp == nil {
-				c.t.Error("the directory is copied while a pod can write to it")
+		Node:         "n1", Client: c.client, Events: &record.FakeRecorder{}, Site: c, Turns: c, Log: slog.New(slog.DiscardHandler),
+		Copy: func(_ context.Context, from, to string, stop func() error) error {
+			if c.between != nil {
+				c.between()
+			}
+			if err := stop(); err != nil {
+				return err
+			}
+			if synctest.Wait(); c.running() || c.claim().DeletionTimestamp == nil || !c.turn.Load() {
+				c.t.Error("the last pass runs while a pod can write, or without the turn")
 			}
 			if c.copyErr != nil {
 				return c.copyErr
@@ -200,4 +220,59 @@ func TestACrashBeforeAnyRequestLosesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTheAppRunsOnIfTheWindowClosesDuringTheCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.between = func() { c.closed = "the window is closed" }
+		if c.reconcile(); !c.running() || c.turn.Load() {
+			t.Fatal("the app is stopped, or the turn taken")
+		}
+		c.between, c.closed = nil, ""
+		c.reconcile()
+		if c.check(); c.turn.Load() {
+			t.Error("the turn has not ended")
+		}
+	})
+}
+
+func TestAWithdrawnRequestLeavesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.between = func() {
+			claim := c.claim()
+			claim.Annotations = nil
+			must(t, c.client.Tracker().Update(corev1.SchemeGroupVersion.WithResource("persistentvolumeclaims"), claim, "shop"))
+		}
+		c.reconcile()
+		if old := c.volumes()[0]; !c.running() || len(c.dirs) > 0 || len(old.Annotations) > 1 || old.Spec.PersistentVolumeReclaimPolicy != "Delete" {
+			t.Errorf("the app runs: %t; the new volumes are %v, and the old one is %+v", c.running(), c.dirs, old)
+		}
+	})
+}
+
+func TestAQuotaFailsTheMigrationBeforeTheAppStops(t *testing.T) {
+	c := newCluster(t)
+	must(t, c.client.Tracker().Add(&corev1.ResourceQuota{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "team"},
+		Spec:       corev1.ResourceQuotaSpec{Hard: corev1.ResourceList{"replicated.storageclass.storage.k8s.io/requests.storage": resource.MustParse("500Mi")}},
+	}))
+	c.reconcile()
+	if cause := c.volumes()[0].Annotations[migrate.Failed]; !c.running() || !strings.Contains(cause, "ResourceQuota team") {
+		t.Errorf("the app runs: %t; the failure is %q", c.running(), cause)
+	}
+}
+
+func TestAFailureDoesNotTurnTheDefaultIntoAChoice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		claim := c.claim()
+		claim.ManagedFields, c.copyErr = managing(`"f:resources":{}`), errors.New("bad sector")
+		must(t, c.client.Tracker().Update(corev1.SchemeGroupVersion.WithResource("persistentvolumeclaims"), claim, "shop"))
+		c.reconcile()
+		if c.check(); c.claim().Spec.StorageClassName != nil {
+			t.Error("the claim was created again with a class")
+		}
+	})
 }

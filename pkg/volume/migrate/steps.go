@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/util/retry"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
@@ -26,21 +28,30 @@ const (
 
 var errNamespaceGone = errors.New("the claim's namespace was deleted")
 
-// fill stops the app, copies its directory and commits by creating the new PersistentVolume.
-func (m *Migrator) fill(ctx context.Context, old *corev1.PersistentVolume, p plan) error {
+// fill copies the directory, stops the app for the last changes, and commits by creating the new PersistentVolume.
+func (m *Migrator) fill(ctx context.Context, old *corev1.PersistentVolume, p plan, t *turn) error {
+	if _, err := m.mayStop(ctx, p); err != nil {
+		return err
+	}
 	volume, err := m.Site.Create(ctx, p.Spec)
 	if errors.Is(err, api.ErrNoSpace) {
 		return failure{err}
 	} else if err != nil {
 		return err
 	}
-	// The app stops only once the new volume has proved that it can be mounted.
 	err = m.Site.WithMounted(ctx, p.Spec.ID, func(dir string) error {
-		if err := m.stopApp(ctx, p); err != nil {
-			return err
-		}
 		m.Events.Eventf(p.Claim, corev1.EventTypeNormal, "Migrating", "copying %s to a replicated volume of %s", m.LocateVolume(old), prose.Bytes(volume.SizeBytes))
-		if err := m.Copy(ctx, m.LocateVolume(old), dir); err != nil {
+		var notStopped error
+		err := m.Copy(ctx, m.LocateVolume(old), dir, func() error {
+			if notStopped = m.takeTurn(ctx, p, t); notStopped == nil {
+				m.Events.Event(p.Claim, corev1.EventTypeNormal, "Migrating", "stopping the pods to copy the last changes")
+				notStopped = m.stopApp(ctx, p)
+			}
+			return notStopped
+		})
+		if notStopped != nil {
+			return notStopped
+		} else if err != nil {
 			return failure{remedy.Wrap(fmt.Errorf("copy the directory: %w", err), "correct that and run `atoll volume migrate` again; the claim has its old volume")}
 		}
 		return nil
@@ -54,6 +65,36 @@ func (m *Migrator) fill(ctx context.Context, old *corev1.PersistentVolume, p pla
 		pv.Spec.PersistentVolumeReclaimPolicy, pv.Finalizers = p.Policy, nil
 	}
 	_, err = m.Client.CoreV1().PersistentVolumes().Create(ctx, pv, metav1.CreateOptions{})
+	return err
+}
+
+// claimInUse returns the plan's claim, or nil once the migration has begun to stop the app.
+func (m *Migrator) claimInUse(ctx context.Context, p plan) (*corev1.PersistentVolumeClaim, error) {
+	claim, err := m.editClaim(ctx, p, func(*corev1.PersistentVolumeClaim) {})
+	if claim == nil || err != nil || claim.DeletionTimestamp != nil {
+		return nil, err
+	}
+	return claim, nil
+}
+
+// mayStop returns no error if the app is stopped already, or may be stopped now.
+func (m *Migrator) mayStop(ctx context.Context, p plan) (running bool, err error) {
+	claim, err := m.claimInUse(ctx, p)
+	if claim == nil {
+		return false, err
+	}
+	return true, m.admit(ctx, claim)
+}
+
+// takeTurn asks again whether the app may stop, because the window may have closed during the copy.
+func (m *Migrator) takeTurn(ctx context.Context, p plan, t *turn) error {
+	running, err := m.mayStop(ctx, p)
+	if err == nil && running {
+		err = t.Begin(ctx)
+	}
+	if err == nil {
+		t.keep(ctx)
+	}
 	return err
 }
 
@@ -102,7 +143,7 @@ func (m *Migrator) podsOf(ctx context.Context, claim *corev1.PersistentVolumeCla
 
 func (m *Migrator) finish(ctx context.Context, old *corev1.PersistentVolume, p plan) error {
 	fresh := p.fresh()
-	from := claims.ClassOf(fresh)
+	from := claims.ClassOf(p.Claim)
 	fresh.Spec.StorageClassName = &p.Class.Name
 	metav1.SetMetaDataAnnotation(&fresh.ObjectMeta, MigratedFrom, from)
 	claim, err := m.replaceClaim(ctx, p, fresh, p.Spec.ID)
@@ -124,6 +165,29 @@ func (m *Migrator) finish(ctx context.Context, old *corev1.PersistentVolume, p p
 		m.Events.Eventf(claim, corev1.EventTypeNormal, "Migrated", "the claim has a replicated volume; its old directory is kept as PersistentVolume %s", old.Name)
 	}
 	return err
+}
+
+// wakeStatefulSets ends the pause of a StatefulSet that could not create its pod while the claim was being deleted. That
+// pause doubles, and would last as long as the copy did. Only a change of the object ends it, so one is made and undone.
+// It goes through the status, which needs no right to change pods.
+func (m *Migrator) wakeStatefulSets(ctx context.Context, claim *corev1.PersistentVolumeClaim) {
+	client := m.Client.AppsV1().StatefulSets(claim.Namespace)
+	sets, err := client.List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return // the pause ends by itself
+	}
+	for _, set := range sets.Items {
+		makes := func(t corev1.PersistentVolumeClaim) bool {
+			return strings.HasPrefix(claim.Name, t.Name+"-"+set.Name+"-")
+		}
+		if !slices.ContainsFunc(set.Spec.VolumeClaimTemplates, makes) {
+			continue
+		}
+		for _, value := range []string{`"done"`, "null"} {
+			patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, claims.MigrationPlan, value)
+			_, _ = client.Patch(ctx, set.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: "atoll-migration"}, "status") // as above
+		}
+	}
 }
 
 // rollBack gives the claim its old volume again.

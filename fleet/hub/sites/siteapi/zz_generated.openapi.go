@@ -1553,7 +1553,7 @@ func schema_atollhq_atoll_fleet_api_SiteTurn(ref common.ReferenceCallback) commo
 				Properties: map[string]spec.Schema{
 					"operation": {
 						SchemaProps: spec.SchemaProps{
-							Description: "Operation is reboot, host update, upgrade or retirement.",
+							Description: "Operation is reboot, host update, upgrade, retirement or volume migration.",
 							Default:     "",
 							Type:        []string{"string"},
 							Format:      "",
