@@ -20,7 +20,7 @@ func TestReplicatedClaims(t *testing.T) {
 	step := o.steps(t)
 
 	step("nothing runs before the first claim", func(t *testing.T) {
-		o.await(t, minute, "atoll kubectl get storageclass", "local-path (default)", "replicated ")
+		o.await(t, minute, "atoll kubectl get storageclass", "automatic (default)", "replicated ")
 		o.await(t, 5*time.Second, "atoll volume list; ls /var/lib/atoll/volumes /var/lib/kubelet/plugins/"+api.DriverName+" 2>&1 | grep -c 'No such'; "+runningReplicators,
 			"no replicated volumes", "\n2\n", "replicators: 0")
 	})
