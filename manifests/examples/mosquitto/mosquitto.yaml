@@ -92,6 +92,8 @@ spec:
                 loaded=$current
               done &
               exec /usr/sbin/mosquitto -c /mosquitto/config/mosquitto.conf
+          env:
+            - {name: MOSQUITTO_UNSAFE_ALLOW_SYMLINKS, value: "1"} # the files of Secrets and ConfigMaps are the kubelet's links
           readinessProbe:
             tcpSocket: {port: 8884}
             periodSeconds: 5
