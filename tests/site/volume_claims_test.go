@@ -53,7 +53,7 @@ func TestReplicatedClaims(t *testing.T) {
 		o.apply(t, o.class("odd", `parameters: {replicas: "2"}`), o.class("kept", "reclaimPolicy: Retain"),
 			strings.Replace(o.claim("shared", "replicated", "1Gi", ""), "ReadWriteOnce", "ReadWriteMany", 1),
 			o.claim("odd", "odd", "1Gi", ""), o.claim("huge", "kept", "1Ti", ""))
-		o.await(t, minute, "atoll kubectl get events", "cannot be ReadWriteMany", "unsupported parameter replicas", "and 1Ti are needed")
+		o.await(t, minute, "atoll kubectl get events", "cannot be ReadWriteMany", "unsupported parameter replicas", "and 1.0 TiB are needed")
 		o.kubectl(t, "delete", "pvc", "shared", "odd", "huge")
 	})
 	step("a clone has the data, and outlives its claim with Retain", func(t *testing.T) {
