@@ -29,17 +29,17 @@ func (d description) space() (percent int, full bool, shortage *api.Problem) {
 	}
 	switch node, disk := d.limitingDisk(); {
 	case u.OutOfBlocks():
-		return 100, true, problem("full: no space is left", growRemedy)
+		return 100, true, problem("full: no space is left", "%s", growRemedy)
 	case u.OutOfInodes():
-		return 100, true, problem("full: no inodes are left, so no file can be created", inodeRemedy)
+		return 100, true, problem("full: no inodes are left, so no file can be created", "%s", inodeRemedy)
 	case disk >= api.NearlyFullPercent && disk > percent:
 		return disk, false, problem("nearly full: the disks under its copies have less free space than the volume", "free disk space on %s", node)
 	case percent < api.NearlyFullPercent:
 		return percent, false, nil
 	case inodes > blocks:
-		return percent, false, problem("nearly full: few inodes are left", inodeRemedy)
+		return percent, false, problem("nearly full: few inodes are left", "%s", inodeRemedy)
 	}
-	return percent, false, problem("nearly full: little space is left", growRemedy)
+	return percent, false, problem("nearly full: little space is left", "%s", growRemedy)
 }
 
 // limitingDisk returns the node whose disk would stop writes before the file system does, and how full that disk is.
