@@ -64,7 +64,8 @@ func fleetVolume(s Streams) *cli.Command {
 // writeMigration keeps an app.yaml that exists, because its owner may have narrowed the targets or changed the waves.
 func writeMigration(root string) error {
 	if _, err := os.Stat(filepath.Join(root, repo.FleetFile)); err != nil {
-		return remedy.Wrap(fmt.Errorf("find the fleet's repository: %w", err), "name the directory that holds %s", repo.FleetFile)
+		return remedy.Wrap(fmt.Errorf("find the fleet's repository: %w", err),
+			"name the directory that holds %s; to move one claim, run `sudo atoll volume migrate NAMESPACE/CLAIM` at its site", repo.FleetFile)
 	}
 	dir := filepath.Join(root, migrationDir)
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -44,7 +44,8 @@ func (c *Commit) warnOfLocalData(s *Site, objects []placed) {
 		if replicas := dryrun.At(manifest.Fill(o.Data, o.at.allValues()), []string{"spec", "replicas"}); replicas == nil || fmt.Sprint(replicas) == "1" {
 			c.warnOf(o.NamedFinding(nil,
 				fmt.Sprintf("has one replica and keeps claim %s on one node's disk: it stops with that node, and its data has no copy and no backup", manifest.Text(claims[i], "metadata", "name")),
-				fmt.Sprintf("set storageClassName: %s, or annotate the %s with `%s: accepted`", volumeapi.ClassName, o.kind(), localDataMarker)))
+				fmt.Sprintf("remove storageClassName from a new claim, move an existing one with `atoll volume migrate`, or annotate the %s with `%s: accepted`",
+					o.kind(), localDataMarker)))
 		}
 	}
 }

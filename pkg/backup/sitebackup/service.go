@@ -41,7 +41,7 @@ type View interface {
 
 // Claims is what backups need of the Kubernetes API.
 type Claims interface {
-	// Bound lists the claims that have a volume, as NAMESPACE/CLAIM.
+	// Bound lists the claims that have a volume, as NAMESPACE/CLAIM. others leaves out the expendable ones.
 	Bound(ctx context.Context) (replicated, others []string, err error)
 	// ClassFor checks the StorageClass for a copy of a claim, or chooses one if wanted is empty.
 	ClassFor(ctx context.Context, namespace, claim, wanted string) (string, error)

@@ -89,7 +89,7 @@ func (m migration) oldVolume(ctx context.Context) (*corev1.PersistentVolume, err
 	if err != nil {
 		return nil, remedy.Wrap(fmt.Errorf("read the claim %s: %w", m.claim, err), "`atoll kubectl get pvc -A` shows the claims")
 	}
-	return nil, remedy.Wrap(fmt.Errorf("the claim %s is not bound to a local-path volume", m.claim), "`atoll kubectl get pvc -A` shows the class and the state of each claim")
+	return nil, remedy.Wrap(fmt.Errorf("the claim %s has no local volume to move", m.claim), "`atoll volume list` shows the claims that are replicated already")
 }
 
 func (m migration) request(c *cli.Context, old *corev1.PersistentVolume) error {

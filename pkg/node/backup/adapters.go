@@ -19,6 +19,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/contract/volume/expendable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/backup/snapshot"
 )
@@ -56,7 +57,7 @@ func (kv KV) Delete(ctx context.Context, key string) error {
 // Claims implements sitebackup.Claims.
 type Claims struct {
 	Lister  kubernetes.Interface // may list PersistentVolumes and StorageClasses
-	Creator kubernetes.Interface // may read and create claims
+	Creator kubernetes.Interface // may read and create claims, and list workloads
 }
 
 // Bound implements sitebackup.Claims.
@@ -65,12 +66,14 @@ func (c Claims) Bound(ctx context.Context) (replicated, others []string, err err
 	if err != nil {
 		return nil, nil, err
 	}
+	// A backup does not wait for this: without it, the note on local claims only names too many.
+	known, _ := expendable.Reader{Core: c.Creator.CoreV1(), Apps: c.Creator.AppsV1()}.Read(ctx)
 	for _, pv := range volumes.Items {
 		switch claim := pv.Spec.ClaimRef; {
 		case claim == nil || pv.Status.Phase != corev1.VolumeBound:
 		case pv.Spec.CSI != nil && pv.Spec.CSI.Driver == api.DriverName:
 			replicated = append(replicated, claim.Namespace+"/"+claim.Name)
-		default:
+		case !slices.Contains(known.Expendable, claim.Namespace+"/"+claim.Name):
 			others = append(others, claim.Namespace+"/"+claim.Name)
 		}
 	}
