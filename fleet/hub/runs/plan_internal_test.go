@@ -106,7 +106,7 @@ func TestChoose(t *testing.T) {
 		"away": func(st *api.SiteStatus) {
 			st.Phase, st.Nodes = api.PhaseAway, []api.SiteNode{{Ready: true, Memory: 99}}
 		},
-		"old":     func(st *api.SiteStatus) { st.Capability-- },
+		"old":     func(st *api.SiteStatus) { st.Capability = wire.OldestCapability - 1 },
 		"adopted": func(st *api.SiteStatus) { st.Adopted = true },
 		"revoked": func(st *api.SiteStatus) { st.Phase = api.PhaseRevoked },
 		"stopped": func(st *api.SiteStatus) { st.Recovery = &api.SiteRecovery{Stopped: true} },

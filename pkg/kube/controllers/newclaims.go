@@ -31,7 +31,7 @@ func (s sharedClaims) PreScore(_ context.Context, _ fwk.CycleState, pod *corev1.
 
 func (sharedClaims) Score(_ context.Context, _ fwk.CycleState, _ *corev1.Pod, node fwk.NodeInfo) (int64, *fwk.Status) {
 	if _, server := node.Node().Labels["node-role.kubernetes.io/control-plane"]; server {
-		return fwk.MaxNodeScore, nil
+		return fwk.MaxScore, nil
 	}
 	return 0, nil
 }
