@@ -25,6 +25,8 @@ func TestAHazardRefusesOnlyTheCommitThatBringsIt(t *testing.T) {
 		postgres = `{apiVersion: postgresql.cnpg.io/v1, kind: Cluster, metadata: {name: db, namespace: db, labels: {chart: v1}}, spec: {instances: 3}}`
 		hostData = `{apiVersion: apps/v1, kind: Deployment, metadata: {name: db}, spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}},
   spec: {containers: [{name: db, image: "db:v1", volumeMounts: [{name: v, mountPath: /d}]}], volumes: [{name: v, hostPath: {path: /srv/db}}]}}}}`
+		scratch = `{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}},
+  spec: {containers: [{name: db, image: "db:v1", volumeMounts: [{name: db-data, mountPath: /d}]}], volumes: [{name: db-data, emptyDir: {}}]}}}}`
 		header = `{apiVersion: atoll.dev/v1, kind: SiteSettings, metadata: {name: atoll},
   spec: {trade: {checks: [{name: sale, path: /v1, headers: {Authorization: hunter2}}]}}}`
 		pod = `{apiVersion: v1, kind: Pod, metadata: {name: p, labels: {chart: v1}}, spec: {containers: [{name: c, image: "c:1", `
@@ -34,6 +36,7 @@ func TestAHazardRefusesOnlyTheCommitThatBringsIt(t *testing.T) {
 	for want, row := range map[string]struct{ file, manifest, from, to string }{
 		"replicates asynchronously": {"a/m.yaml", postgres, "instances: 3", "instances: 2"},
 		"writes to the node's":      {"a/m.yaml", hostData, "/srv/db", "/srv/sales"},
+		"in an emptyDir":            {"a/m.yaml", scratch, "emptyDir: {}", "emptyDir: {sizeLimit: 1Gi}"},
 		"secret in clear text":      {"a/m.yaml", header, "hunter2", "hunter3"},
 		"would be the text":         {"a/m.yaml", pod + `env: [{name: DB_PASSWORD, value: "${PIN}"}]}]}}`, "PIN", "PUK"},
 		"has a leading zero":        {"a/m.yaml", pod + `ports: [{containerPort: 0443}]}]}}`, "0443", "0444"},
@@ -57,6 +60,20 @@ func TestAHazardRefusesOnlyTheCommitThatBringsIt(t *testing.T) {
 		expectText(t, want+", beside a fix", outcomeOf(with(fixed), sites, before), "!refused: ", "changed", want)
 		expectText(t, want+", at a further site", outcomeOf(files, append([]render.Site{{Name: "new"}}, sites...), before), "!refused: ", want)
 		expectText(t, want+", without a history", outcomeOf(files, sites, render.Index{}), "!refused: ", want, "the hub refuses it")
+	}
+}
+
+func TestOnlyADatabaseIsRefusedForItsEmptyDir(t *testing.T) {
+	const manifest = `{apiVersion: apps/v1, kind: Deployment, metadata: {name: db}, spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}},
+  spec: {containers: [{name: db, image: "db:1", volumeMounts: [{name: data, mountPath: /var/lib/mysql}]}], volumes: [{name: data, emptyDir: {}}]}}}}`
+	for name, row := range map[string]struct{ from, to, want string }{
+		"a database's directory": {"", "", "keeps /var/lib/mysql in an emptyDir"},
+		"its sockets":            {"/var/lib/mysql", "/var/run/mysqld", "!emptyDir"},
+		"beside a claim":         {"volumes: [", "volumes: [{name: c, persistentVolumeClaim: {claimName: c}}, ", "!emptyDir"},
+		"a cache":                {"{name: db}", "{name: db, annotations: {fleet.atoll.dev/local-data: accepted}}", "!emptyDir"},
+	} {
+		files := repoOf("a/app.yaml", "", "a/m.yaml", strings.Replace(manifest, row.from, row.to, 1))
+		expectText(t, name, outcomeOf(files, []render.Site{{Name: "s", Nodes: 1}}, render.Index{Known: true}), row.want)
 	}
 }
 

@@ -29,11 +29,12 @@ func (n *Node) addSnapshots(g *run.Group, site *siteServer, plan backup.Plan, st
 			_, err := snapshot.ShareKey(ctx, site.client, n.cfg.DataDir)
 			return err
 		},
-		Record:  func(ctx context.Context) (snapshot.Record, error) { return snapshot.ReadRecord(ctx, site.client) },
-		Outside: plan.Bucket != nil || len(n.cfg.SnapshotCopies) > 0,
-		Places:  copies.List,
+		Record: func(ctx context.Context) (snapshot.Record, error) { return snapshot.ReadRecord(ctx, site.client) },
+		Sole: func() bool { // a backup has a snapshot of its own, for the owner's key
+			return (plan.Bucket != nil || len(n.cfg.SnapshotCopies) > 0) && n.settings.Current().Accepted.Spec.Backups == nil
+		},
+		Places: copies.List,
 	}, n.log)
 	n.trouble(keeper.Problems)
-	n.advise(keeper.Notes)
 	g.Add(keeper, run.Needs(store), run.Restartable())
 }

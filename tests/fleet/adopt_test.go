@@ -2,6 +2,7 @@ package fleet_test
 
 import (
 	"crypto/tls"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -35,6 +36,9 @@ func ledgerClaim(size string) string {
 	return "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: ledger}, " +
 		"spec: {storageClassName: replicated, accessModes: [ReadWriteOnce], resources: {requests: {storage: " + size + "}}}}\n"
 }
+
+// journalSecret takes the password.
+const journalSecret = "apiVersion: v1\nkind: Secret\nmetadata: {name: journal}\ntype: Opaque\ndata:\n  password: %s\n"
 
 func tillSecret(pin string) string {
 	return fmt.Sprintf("apiVersion: v1\nkind: Secret\nmetadata: {name: till, namespace: default}\nstringData: {PIN: %q}\n", pin)
@@ -71,13 +75,15 @@ func TestAdopt(t *testing.T) {
 		servedApp{name: "journal", kind: "StatefulSet", service: "journal", port: 80, nodePort: adoptedJournalPort, env: version("1")}.manifests())
 	c.kubectl("apply", "-f", write(t, tillSecret("first-pin")), "-f", write(t, adoptedTill(version("1"))))
 	c.kubectl("apply", "--server-side", "--field-manager=helm", "-f", write(t, journal))
+	c.kubectl("apply", "--server-side", "--field-manager=helm", "-f", write(t, fmt.Sprintf(journalSecret, base64.StdEncoding.EncodeToString([]byte("made-by-helm")))))
 	c.kubectl("set", "env", "deployment/till", "DEBUG=1")
 	c.pushSecret("first-pin", map[string]string{
 		"fleet.yaml":         "fleet: 1\nstrategy: {progressDeadline: 40s, waves: [{name: canary, count: 1}]}\n",
 		"apps/till/app.yaml": "", "apps/till/objects.yaml": adoptedTill(version("1")),
 		"apps/journal/app.yaml": "namespace: default\npath: chart\n", "apps/journal/chart/templates/all.yaml": journal + hook("install") + hook("upgrade"),
-		"apps/journal/chart/Chart.yaml": "{apiVersion: v2, name: journal, version: 1.0.0}\n",
-		"apps/settings/app.yaml":        "", "apps/settings/site.yaml": "{apiVersion: atoll.dev/v1, kind: SiteSettings, metadata: {name: atoll}, spec: {}}\n",
+		"apps/journal/chart/templates/secret.yaml": fmt.Sprintf(journalSecret, "{{ randAlphaNum 16 | b64enc }}"),
+		"apps/journal/chart/Chart.yaml":            "{apiVersion: v2, name: journal, version: 1.0.0}\n",
+		"apps/settings/app.yaml":                   "", "apps/settings/site.yaml": "{apiVersion: atoll.dev/v1, kind: SiteSettings, metadata: {name: atoll}, spec: {}}\n",
 		"apps/ledger/app.yaml": "", "apps/ledger/claim.yaml": ledgerClaim("1Gi"),
 	})
 
@@ -115,6 +121,7 @@ func TestAdopt(t *testing.T) {
 	}
 	c.expect(c.kubectl("get", "statefulset", "journal", "-o", "jsonpath={.metadata}"), `"fleet.atoll.dev/app":"journal"`, "/journal:1@sha256:")
 	c.expect(c.kubectl("get", "configmaps", "--ignore-not-found", "-o", "jsonpath=[{.items[*].metadata.name}]", "install-hook", "upgrade-hook"), "[upgrade-hook]")
+	c.expect(c.kubectl("get", "secret", "journal", "-o", `go-template={{.data.password | base64decode}} {{index .metadata.labels "fleet.atoll.dev/app"}}`), "made-by-helm journal")
 	c.expect(c.fleet(1, "adopt", "store-2"), "this cluster is already site store-1")
 
 	c.checkAccess()
@@ -158,7 +165,7 @@ func TestAdopt(t *testing.T) {
 	c.changeSettings()
 	c.expect(c.fleet(2, "leave", reconciledName), "add --yes")
 	c.expect(c.fleet(1, "leave", "--yes", "store-2"), "this cluster is site store-1")
-	c.expect(c.fleet(0, "leave", "--yes", reconciledName), "without the fleet's label: 51")
+	c.expect(c.fleet(0, "leave", "--yes", reconciledName), "without the fleet's label: 52")
 	c.fleet(0, "leave", "--yes", reconciledName)
 	stop()
 	c.checkLeft(before, write(t, adoptedTill(version("2"))), write(t, journal))

@@ -70,6 +70,7 @@ func lineupChecks(c *Commit) []lineupCheck {
 		{run: c.warnOfIngresses},
 		{run: c.warnOfLocalData},
 		{run: c.checkAsynchronousPostgres},
+		{run: refuseScratchData, atAdopted: true},
 	}
 }
 

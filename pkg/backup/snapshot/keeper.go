@@ -24,7 +24,7 @@ type KeeperConfig struct {
 	Keep     int                                       // of each series
 	Leading  func() bool                               // whether this server makes and spreads them; others only tidy up
 	Places   func() []Place                            // where copies go: the other servers, a folder, a bucket. Nil: nowhere
-	Outside  bool                                      // copies leave the servers, and may be all that is left of the site
+	Sole     func() bool                               // copies leave the servers, and would be all that is left of the site. Nil: no
 	Share    func(ctx context.Context) error           // makes the site's key the same on all servers (ShareKey); before that nothing is saved. Nil: it is
 	Record   func(ctx context.Context) (Record, error) // what the servers tell each other (ReadRecord). Nil: nothing
 	Now      func() time.Time
@@ -133,7 +133,7 @@ func (k *Keeper) round(ctx context.Context, p *past) error {
 		}
 	}
 	k.mu.Lock()
-	k.keyless = k.cfg.Outside && len(k.cfg.Maker.Recipients) == 0 && !record.KeyRead
+	k.keyless = k.cfg.Sole != nil && k.cfg.Sole() && len(k.cfg.Maker.Recipients) == 0 && !record.KeyRead
 	k.mu.Unlock()
 	infos, err := k.cfg.Maker.Folder.List(ctx)
 	if err != nil {
@@ -218,18 +218,11 @@ func (k *Keeper) Problems() []error {
 	if began && k.cfg.Schedule.Missed(k.newest, k.started, k.cfg.Now()) && k.saveErr == nil {
 		out = append(out, remedy.Wrap(overdue(k.newest), "check that the site has quorum: `atoll status`"))
 	}
-	return out
-}
-
-// Notes returns what a person should think of while all goes well.
-func (k *Keeper) Notes() []error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if !k.keyless {
-		return nil
+	if k.keyless {
+		out = append(out, remedy.Wrap(errors.New("copies of snapshots are kept off site, but the key that decrypts them is only at the site: if the site is lost, they are useless"),
+			"keep what `sudo atoll snapshot key` prints away from the site, or name a key of your own with --snapshot-recipient"))
 	}
-	return []error{remedy.Wrap(errors.New("copies of snapshots are kept off site, but the key that decrypts them is only at the site: if the site is lost, they are useless"),
-		"keep what `sudo atoll snapshot key` prints away from the site, or name a key of your own with --snapshot-recipient")}
+	return out
 }
 
 func overdue(newest time.Time) error {

@@ -332,7 +332,7 @@ func TestKeyThatNobodyHas(t *testing.T) {
 		outside    bool
 		read       bool
 		recipients []age.Recipient
-		notes      int
+		problems   int
 	}{
 		{"all copies are in the site", false, false, nil, 0},
 		{"copies outside, the key only in the site", true, false, nil, 1},
@@ -344,13 +344,13 @@ func TestKeyThatNobodyHas(t *testing.T) {
 				m := maker(dir, []byte("rows"))
 				m.Recipients = row.recipients
 				k := snapshot.NewKeeper(snapshot.KeeperConfig{
-					Maker: m, Outside: row.outside, Leading: func() bool { return false },
+					Maker: m, Sole: func() bool { return row.outside }, Leading: func() bool { return false },
 					Record: func(context.Context) (snapshot.Record, error) { return snapshot.Record{KeyRead: row.read}, nil },
 				}, slog.New(slog.DiscardHandler))
 				go func() { _ = k.Run(t.Context(), func() {}) }()
 				synctest.Wait()
-				if got := k.Notes(); len(got) != row.notes {
-					t.Errorf("it notes %v", got)
+				if got := k.Problems(); len(got) != row.problems {
+					t.Errorf("it reports %v", got)
 				}
 			})
 		})
