@@ -96,7 +96,7 @@ func TestAdopt(t *testing.T) {
 	}
 	c.kubectl("set", "env", "deployment/till", "DEBUG-")
 	c.awaitWorkloads()
-	c.expect(c.fleet(0, "adopt", "--plan", "--repository", c.repo.dir, reconciledName), "50 taken over unchanged, 0 with pod restarts")
+	c.expect(c.fleet(0, "adopt", "--plan", "--repository", c.repo.dir, reconciledName), "50 taken over unchanged, 1 changed, 0 with pod restarts")
 
 	c.answers(adoptedTillPort, "/env?name=VERSION", "1")
 	c.answers(adoptedJournalPort, "/env?name=VERSION", "1")
