@@ -58,6 +58,11 @@ spec:
                 routeBetweenNetworks:
                   description: Whether nodes forward IPv4 packets between interfaces that are not in networks. Without a value, only nodes that first ran a version before 0.4 do.
                   type: boolean
+                routeToPodsFrom:
+                  description: IPv4 addresses or subnets that may connect to pods and cluster IPs through a node. Others reach only what is published. Empty entries have no effect.
+                  type: array
+                  maxItems: 64
+                  items: {type: string, maxLength: 64}
                 failover:
                   description: How soon the pods of a silent server move, quick (3.5 s) or patient (18 s). Without a value, sites founded below capability level 12 are patient, and others quick.
                   type: string

@@ -196,6 +196,8 @@ type SiteNode struct {
 	OlderRuncPods int `json:"olderRuncPods,omitempty"`
 	// Taints lists the taints that keep pods off the node, as key=value:effect with commas. Kubernetes' own are left out.
 	Taints string `json:"taints,omitempty"`
+	// Dropped says which connections between pods and the LAN the node has dropped in the last day, and which setting admits them.
+	Dropped string `json:"dropped,omitempty"`
 }
 
 // ReadyNodes counts the boxes that are ready.

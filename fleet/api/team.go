@@ -36,6 +36,8 @@ type TeamSpec struct {
 	Hosts []string `json:"hosts,omitempty"`
 	// Ports are those that the team's Services may publish on the LAN.
 	Ports []int32 `json:"ports,omitempty"`
+	// LAN lists what the team's pods may reach on private networks and the nodes: an address, a subnet or any, with an optional :PORT.
+	LAN []string `json:"lan,omitempty"`
 	// Variables are those of sites and groups that the team's apps may read.
 	Variables []string `json:"variables,omitempty"`
 	// Kinds are the namespaced custom kinds that the team may use, by the names of their CustomResourceDefinitions.

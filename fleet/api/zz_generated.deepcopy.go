@@ -1903,6 +1903,11 @@ func (in *TeamSpec) DeepCopyInto(out *TeamSpec) {
 		*out = make([]int32, len(*in))
 		copy(*out, *in)
 	}
+	if in.LAN != nil {
+		in, out := &in.LAN, &out.LAN
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.Variables != nil {
 		in, out := &in.Variables, &out.Variables
 		*out = make([]string, len(*in))

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"fmt"
 	"io"
 	"time"
 
@@ -14,7 +15,7 @@ func printNodes(w io.Writer, status *api.SiteStatus) error {
 	if len(status.Nodes) == 0 {
 		return nil
 	}
-	return printTable(w, "\nNODE\tROLE\tREADY\tSINCE\tATOLL\tENCRYPTION", status.Nodes, func(n api.SiteNode) []any {
+	err := printTable(w, "\nNODE\tROLE\tREADY\tSINCE\tATOLL\tENCRYPTION", status.Nodes, func(n api.SiteNode) []any {
 		ready, since := "no", "-"
 		if status.Phase != api.PhaseConnected {
 			ready = "unknown"
@@ -29,4 +30,10 @@ func printNodes(w io.Writer, status *api.SiteStatus) error {
 		return []any{wire.OneLine(n.Name), wire.OneLine(n.Role), ready, since, wire.OneLine(n.Atoll),
 			cmp.Or(wire.OneLine(n.Encryption), "none")}
 	})
+	for _, n := range status.Nodes {
+		if n.Dropped != "" && err == nil {
+			_, err = fmt.Fprintf(w, "\nnote: %s has %s\n", wire.OneLine(n.Name), wire.OneLine(n.Dropped))
+		}
+	}
+	return err
 }

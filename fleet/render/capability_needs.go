@@ -38,6 +38,7 @@ func (v *variant) neededLevel(usesCopies func(*object) bool) (level int) {
 		{wire.CapabilityQuickChecks, sets("ingress") || has(limitsTradeCheck)},
 		{wire.CapabilityDurationFuncs, v.helm.atSite && v.helm.durationFuncs},
 		{wire.CapabilityMigration, hasOrHook(isMigration)},
+		{wire.CapabilityClosedLAN, sets("routeToPodsFrom")},
 	} {
 		if need.applies {
 			level = max(level, need.level)

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"iter"
 	"sync"
 
@@ -38,6 +39,7 @@ func (view commitView) ofSite(s *place, withApps bool) *check.Site {
 	site := &check.Site{
 		Name: s.name, File: s.file, Line: s.line, Declared: s.declared, Authored: view.w.authors(s),
 		Labels: s.labels, Cohorts: s.cohorts, TimeZone: s.timeZone, Adopted: s.adopted, Nodes: s.nodes,
+		Capability: *cmp.Or(s.level, new(wire.Capability)),
 	}
 	for _, size := range s.nodeSizes {
 		site.NodeSizes = append(site.NodeSizes, check.NodeSize(size))

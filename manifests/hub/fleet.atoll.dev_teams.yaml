@@ -67,6 +67,13 @@ spec:
                 items:
                   type: string
                 type: array
+              lan:
+                description: 'LAN lists what the team''s pods may reach on private
+                  networks and the nodes: an address, a subnet or any, with an optional
+                  :PORT.'
+                items:
+                  type: string
+                type: array
               namespaces:
                 description: Namespaces belong to this team alone.
                 items:

@@ -20,6 +20,12 @@ func (n *Node) addHostNetwork(g *run.Group, unpacked *run.Handle) {
 		Name: hostnet.Inet(networks.TableName), Chain: "forward", Component: n.networks.Name(),
 		Wanted: n.networks.Enforces, Rewrite: n.networks.Rewrite, Changed: n.networks.TableChanged,
 	}
+	cfg.LinksChanged = func() {
+		n.networks.Look()
+		if overlay := n.hostnet.LinksChanged; overlay != nil {
+			overlay()
+		}
+	}
 	cfg.Firewall, cfg.Needs = health.Firewall(n.cfg, n.addr), hostnet.SiteNeeds(n.informers.Core().V1())
 	cfg.Pods = hostnet.Pods{AddressDir: n.paths.CNIAddresses, PluginDir: n.bundle.Paths().CNI, RuntimeSocket: ContainerdSocket}
 	cfg.VirtualIPs, cfg.KubeProxyArgs, cfg.ServiceRange = n.vip.Held, n.cfg.KubeProxyArgs, n.cfg.ServiceCIDR

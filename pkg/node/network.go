@@ -32,8 +32,10 @@ import (
 	"github.com/atollhq/atoll/pkg/trade/oom"
 )
 
-// addNetwork adds pod networking: IP addresses, routes to other nodes, masquerading, network policies and DNS.
-func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
+// addNetwork adds pod networking: IP addresses, routes to other nodes, masquerading, network policies and DNS. The
+// result names the teams' connections that were dropped lately.
+func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) (teamDrops func() []error) {
+	teamDrops = func() []error { return nil }
 	policySocket := PolicySocket
 	if n.cfg.Disabled(config.NetworkPolicy) {
 		policySocket = ""
@@ -63,8 +65,11 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 	if policySocket != "" {
 		policies := policy.New(policy.Config{
 			NodeName: n.cfg.NodeName, Factory: n.informers, Builtins: []policy.Builtin{policy.DNS(n.cfg.DNSAddress())}, Socket: policySocket, Log: n.log,
-			Addresses: n.endpoints.Addresses,
+			Addresses: n.endpoints.Addresses, Site: n.policySite,
 		})
+		n.settings.OnChange(policies.SiteChanged)
+		teamDrops = policies.Notes
+		n.advise(teamDrops)
 		n.endpoints.OnAddresses(policies.AddressesChanged)
 		n.hostnet.Tables[hostnet.PolicyTable] = hostnet.Table{
 			Name: hostnet.Inet(policy.TableName), Chain: "forward", Component: policies.Name(),
@@ -76,6 +81,19 @@ func (n *Node) addNetwork(g *run.Group, api, site, unpacked *run.Handle) {
 	}
 	n.addDNS(g, network, site)
 	n.addProbe(g, network)
+	return teamDrops
+}
+
+func (n *Node) policySite() policy.Site {
+	api := uint16(n.cfg.HTTPSPort)
+	site := policy.Site{
+		PodRange: n.cfg.ClusterCIDR, ServiceRange: n.cfg.ServiceCIDR, Networks: n.furtherNetworks(),
+		Ports: []policy.PortRange{{Protocol: corev1.ProtocolTCP, First: api, Last: api}},
+	}
+	for _, addr := range append([]netip.Addr{n.addr}, n.vip.All()...) { // without quorum, the Node may lack them
+		site.Addresses = append(site.Addresses, netip.PrefixFrom(addr, addr.BitLen()))
+	}
+	return site
 }
 
 // addAllocator adds the components that give each pod its reserved address.

@@ -30,7 +30,7 @@ func (n *Node) servedNetworks() (served settings.Networks) {
 }
 
 // addNetworkFilter sets n.networks. It must follow addEndpoints, and come before the kubelet has run.
-func (n *Node) addNetworkFilter(g *run.Group, unpacked *run.Handle) error {
+func (n *Node) addNetworkFilter(g *run.Group, unpacked *run.Handle, teamDrops func() []error) error {
 	routes, err := networks.RoutesByDefault(n.paths.NoTransit, n.paths.KubeletConfig)
 	if err != nil {
 		return err
@@ -38,7 +38,9 @@ func (n *Node) addNetworkFilter(g *run.Group, unpacked *run.Handle) error {
 	n.networks = networks.New(networks.Config{
 		NodeName: n.cfg.NodeName, NodeIP: n.addr, Server: n.cfg.Role == config.Server, PodRange: n.cfg.ClusterCIDR, RoutesByDefault: routes,
 		Settings: n.settings.Current, Core: n.informers.Core().V1(), Client: n.asKubelet, MovedPods: n.endpoints.Addresses, Log: n.log,
+		ServiceRange: n.cfg.ServiceCIDR, VirtualIPs: n.vip.All, TeamDrops: teamDrops,
 	})
+	n.vip.OnChange(n.networks.Look)
 	n.trouble(n.networks.Problems)
 	n.advise(n.networks.Notes)
 	g.Add(n.networks, run.Needs(unpacked))

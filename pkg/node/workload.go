@@ -46,9 +46,9 @@ func (n *Node) addWorkload(g *run.Group, unpacked, loader, api, site *run.Handle
 	}
 	n.advise(kills.Problems)
 	g.Add(kills)
-	n.addNetwork(g, api, site, unpacked)
+	teamDrops := n.addNetwork(g, api, site, unpacked)
 	g.Add(synrepeat.New(n.cfg.ClusterCIDR, n.log), run.Needs(site))
-	if err := n.addNetworkFilter(g, unpacked); err != nil {
+	if err := n.addNetworkFilter(g, unpacked, teamDrops); err != nil {
 		return err
 	}
 	if !n.cfg.Disabled(config.LocalStorage) {

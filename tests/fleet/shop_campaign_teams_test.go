@@ -17,7 +17,7 @@ func (c *campaign) deploy(blank *shop, databaseArchive string) {
 	c.pushShop(databaseArchive, shopOptions{})
 	// A short deadline, because a release that was put back stays undecided for that long.
 	files := c.edited("fleet.yaml", "progressDeadline: 3m", "progressDeadline: 2m")
-	files["fleet.yaml"] += "teams: {pay: {namespaces: [pay]}, signs: {namespaces: [signs]}}\n"
+	files["fleet.yaml"] += "teams: {pay: {namespaces: [pay], lan: [10.0.0.0/8]}, signs: {namespaces: [signs]}}\n" // the lab's provider is private
 	c.work.commit("Two teams", files)
 	c.work.commit("Take cards", c.tillFiles("1"))
 	c.awaitRollout(c.work.push(), "done", hasState(api.RolloutDone))

@@ -11,11 +11,12 @@ import (
 )
 
 const (
-	// A short deadline, because a release that was put back stays undecided for that long.
+	// A short deadline, because a release that was put back stays undecided for that long. The lab's payment provider has a
+	// private address.
 	teamShopFleet = `fleet: 1
 strategy: {progressDeadline: 90s}
 teams:
-  pos: {namespaces: [pos], hosts: [till.test], quota: {limits.memory: 2Gi}}
+  pos: {namespaces: [pos], hosts: [till.test], lan: [10.0.0.0/8], quota: {limits.memory: 2Gi}}
   signs: {namespaces: [signs], ports: [8443]}
 `
 	teamShopSettings = `apiVersion: atoll.dev/v1

@@ -15,7 +15,7 @@ import (
 
 const isolatedTeams = `fleet: 1
 teams:
-  loyalty: {namespaces: [loyalty, points], hosts: [loyalty.example], ports: [8101], quota: {requests.cpu: "1", limits.memory: 2Gi}}
+  loyalty: {namespaces: [loyalty, points], hosts: [loyalty.example], ports: [8101], lan: ["any:443"], quota: {requests.cpu: "1", limits.memory: 2Gi}}
   signs: {namespaces: [signs], hosts: [signs.example], ports: [8102]}
 `
 

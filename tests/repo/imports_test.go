@@ -24,7 +24,7 @@ var leaves = []string{
 	"pkg/failover/fitness", "pkg/failover/fitness/unfit", "pkg/failover/podfreezer",
 	"pkg/host/daemon", "pkg/host/diskqueue", "pkg/host/fstab",
 	"pkg/images/registries",
-	"pkg/network/lantcp", "pkg/network/nftable", "pkg/network/peers", "pkg/network/peers/peercert", "pkg/network/podprobe",
+	"pkg/network/drops", "pkg/network/lantcp", "pkg/network/nftable", "pkg/network/peers", "pkg/network/peers/peercert", "pkg/network/podprobe",
 	"pkg/network/ports", "pkg/network/resolvconf",
 	"pkg/security/siteca",
 	"pkg/status",

@@ -198,6 +198,7 @@ func TestPaymentNetwork(t *testing.T) {
 		_, err := get(t.Context(), n1, at(field(namespace, "service/"+app, "{.spec.clusterIP}"), 8443)+"/connect?to="+address)
 		return err == nil || strings.Contains(err.Error(), "connection refused")
 	}
+	const routing = "routeBetweenNetworks: true, routeToPodsFrom: [0.0.0.0/0]"
 	var mainLANPorts []string
 
 	for _, step := range []struct {
@@ -215,7 +216,7 @@ func TestPaymentNetwork(t *testing.T) {
 		{"a new node routes between its LANs only when told to", func(t *testing.T) {
 			wantClosed(t, s.till, terminal)
 			wantClosed(t, s.terminal, till)
-			apply(t, n1, s.settings("routeBetweenNetworks: true"))
+			apply(t, n1, s.settings(routing))
 			wantTransit(t)
 			awaitApp(t, s.terminal, at(n1.SecondAddress(), 80), "web")
 			mainLANPorts = []string{
@@ -233,7 +234,7 @@ func TestPaymentNetwork(t *testing.T) {
 			wantField(t, n1, "default", "sitesettings/atoll", "{.status.conditions[*].message}", "overlaps the servers' own subnet")
 		}},
 		{"one port leads to three apps at three addresses", func(t *testing.T) {
-			apply(t, n1, s.settings("routeBetweenNetworks: true, "+network))
+			apply(t, n1, s.settings(routing+", "+network))
 			awaitApp(t, s.terminal, at(paymentVIP, 8443), "pay")
 			awaitApp(t, s.terminal, at(refundVIP, 8443), "refund")
 			awaitApp(t, s.till, at(s.mainVIP, 8443), "web")

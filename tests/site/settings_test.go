@@ -36,6 +36,7 @@ spec:
       "%[1]s": {auth: {secretRef: {name: registry}}}
   certificateAuthorities: [%[2]q]
   proxy: {url: "http://%[3]s", secretRef: {name: proxy}}
+  routeToPodsFrom: [0.0.0.0/0] # so that it is DNS which refuses the LAN
   dns:
     hosts: [{ip: 192.0.2.1, hostnames: [scale.store.test]}]
     forwarders: [{zone: hq.test, servers: ["%[4]s"]}]

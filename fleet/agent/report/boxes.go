@@ -26,6 +26,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/diskkey"
 	"github.com/atollhq/atoll/internal/contract/fault"
 	"github.com/atollhq/atoll/internal/contract/hosts"
+	"github.com/atollhq/atoll/internal/contract/lan"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -114,7 +115,8 @@ func slim(o any) (any, error) {
 		n.ManagedFields, n.Status.Images, n.Status.VolumesInUse = nil, nil, nil
 		maps.DeleteFunc(n.Annotations, func(key, _ string) bool {
 			return key != versionAnnotation && key != diskAnnotation && key != fault.Disk && key != diskkey.ModeAnnotation && key != diskkey.IDAnnotation &&
-				key != hosts.RebootAnnotation && key != hosts.OlderRuncAnnotation && key != rootAnnotation && key != bootAnnotation
+				key != hosts.RebootAnnotation && key != hosts.OlderRuncAnnotation && key != rootAnnotation && key != bootAnnotation &&
+				key != lan.DroppedAnnotation
 		})
 	}
 	return o, nil
@@ -214,6 +216,7 @@ func NodeOf(n *corev1.Node) wire.Node {
 	box.Taints = lastingTaints(n)
 	takeDisks(&box, n)
 	box.DiskFault = wire.OneLine(n.Annotations[fault.Disk])
+	box.Dropped = wire.OneLine(n.Annotations[lan.DroppedAnnotation])
 	if _, server := n.Labels["node-role.kubernetes.io/control-plane"]; server {
 		box.Role = "server"
 	}

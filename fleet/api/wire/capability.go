@@ -46,6 +46,8 @@ const (
 	CapabilityDurationFuncs = CapabilityQuickChecks
 	// CapabilityMigration adds VolumeMigration.
 	CapabilityMigration = 15
+	// CapabilityClosedLAN adds routeToPodsFrom to SiteSettings, and keeps a team's pods from the LAN.
+	CapabilityClosedLAN = CapabilityMigration
 
 	// Capability is the level of this binary.
 	Capability = CapabilityMigration

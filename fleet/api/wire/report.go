@@ -111,6 +111,7 @@ type Node struct {
 	RebootPending bool   `json:"rebootPending,omitempty"`
 	OlderRuncPods int    `json:"olderRuncPods,omitempty"`
 	Taints        string `json:"taints,omitempty"`
+	Dropped       string `json:"dropped,omitempty"`
 }
 
 // Received is the answer to a Report.
@@ -179,7 +180,7 @@ func checkNodes(nodes []Node) error {
 		n.Arch, n.DiskPercent = clip(OneLine(n.Arch)), min(max(n.DiskPercent, 0), 100)
 		n.RootPercent, n.BootPercent = min(max(n.RootPercent, 0), 100), min(max(n.BootPercent, 0), 100)
 		n.OlderRuncPods = min(max(n.OlderRuncPods, 0), math.MaxUint16)
-		n.DiskFault, n.Taints = OneLine(n.DiskFault), OneLine(n.Taints)
+		n.DiskFault, n.Taints, n.Dropped = OneLine(n.DiskFault), OneLine(n.Taints), OneLine(n.Dropped)
 		n.Encryption, n.DiskID, n.Kernel = clip(OneLine(n.Encryption)), OneLine(n.DiskID), clip(OneLine(n.Kernel))
 		negative := slices.Min([]int64{n.CPU, n.Memory, n.UsedCPU, n.UsedMemory, int64(n.Pods)}) < 0
 		if !ValidName(n.Name) || negative || (n.Role != "server" && n.Role != "agent") {

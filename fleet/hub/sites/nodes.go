@@ -21,7 +21,7 @@ func takeNodes(st *api.SiteStatus, nodes []wire.Node) {
 			Name: n.Name, Ready: n.Ready, Role: n.Role, Since: &since, CPU: n.CPU, Memory: n.Memory, UsedCPU: n.UsedCPU, UsedMemory: n.UsedMemory,
 			Pods: n.Pods, Kubelet: n.Kubelet, Atoll: n.Atoll, Arch: n.Arch, DiskPercent: n.DiskPercent, DiskPressure: n.DiskPressure, DiskFault: n.DiskFault,
 			Encryption: n.Encryption, Locked: n.Locked, DiskID: n.DiskID, Kernel: n.Kernel, RebootPending: n.RebootPending,
-			RootPercent: n.RootPercent, BootPercent: n.BootPercent, Taints: n.Taints, OlderRuncPods: n.OlderRuncPods,
+			RootPercent: n.RootPercent, BootPercent: n.BootPercent, Taints: n.Taints, OlderRuncPods: n.OlderRuncPods, Dropped: n.Dropped,
 		})
 		if n.Role == "server" {
 			st.Servers++

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/contract/lan"
 	"github.com/atollhq/atoll/internal/contract/owner"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/quantity"
@@ -105,12 +107,16 @@ func NamespaceLabels(team string) map[string]string {
 func confine(t *api.Team, namespace string, hard corev1.ResourceList) []any {
 	core := func(kind string) metav1.TypeMeta { return metav1.TypeMeta{APIVersion: "v1", Kind: kind} }
 	meta := metav1.ObjectMeta{Namespace: namespace, Name: ObjectName}
+	isolated := meta
+	if len(t.Spec.LAN) > 0 {
+		isolated.Annotations = map[string]string{lan.TeamAnnotation: strings.Join(t.Spec.LAN, " ")}
+	}
 	objects := []any{
 		&corev1.Namespace{TypeMeta: core("Namespace"), ObjectMeta: metav1.ObjectMeta{Name: namespace, Labels: NamespaceLabels(t.Name)}},
 		&corev1.ResourceQuota{TypeMeta: core("ResourceQuota"), ObjectMeta: meta, Spec: corev1.ResourceQuotaSpec{Hard: hard}},
 		&networkingv1.NetworkPolicy{
 			TypeMeta:   metav1.TypeMeta{APIVersion: networkingv1.SchemeGroupVersion.String(), Kind: "NetworkPolicy"},
-			ObjectMeta: meta, Spec: isolation(t),
+			ObjectMeta: isolated, Spec: isolation(t),
 		},
 	}
 	if defaults := containerDefaults(hard); len(defaults.DefaultRequest) > 0 {
@@ -137,8 +143,9 @@ func role(namespace, name string, rules []rbacv1.PolicyRule, subjects ...rbacv1.
 }
 
 // isolation limits which pods the team's pods connect to: the team's own, and DNS. The agent adds all addresses outside
-// the pod network, whose ranges only the site knows. Limiting egress also protects the platform's pods, and leaves alone
-// whatever connects to the team: the ingress proxy, LoadBalancer clients, probes, health rules and the platform's pods.
+// the pod network, whose ranges only the site knows, and atoll's nodes take the LAN and themselves out of those.
+// Limiting egress also protects the platform's pods, and leaves alone whatever connects to the team: the ingress proxy,
+// LoadBalancer clients, probes, health rules and the platform's pods.
 func isolation(t *api.Team) networkingv1.NetworkPolicySpec {
 	in := func(namespaces ...string) []networkingv1.NetworkPolicyPeer {
 		return []networkingv1.NetworkPolicyPeer{{NamespaceSelector: &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
@@ -182,6 +189,7 @@ func containerDefaults(hard corev1.ResourceList) corev1.LimitRangeItem {
 }
 
 // bounds is the content of AnnotationBounds. Sites and variables are left out, so that changing them changes no guard.
+// So is LAN: a site of 0.6 would not read it, and would wait for another ProbeAnswer.
 type bounds struct {
 	Name string       `json:"name"`
 	Spec api.TeamSpec `json:"spec"`
@@ -189,7 +197,7 @@ type bounds struct {
 
 func encode(t *api.Team) string {
 	b := bounds{t.Name, t.Spec}
-	b.Spec.Sites, b.Spec.Variables = "", nil
+	b.Spec.Sites, b.Spec.Variables, b.Spec.LAN = "", nil, nil
 	text, _ := boundsFormat.Marshal(b) // strings and numbers always encode
 	return string(text)
 }
@@ -212,9 +220,20 @@ func Guarded(objects ...wire.Manifest) (*api.Team, error) {
 		if err := json.Unmarshal(text, &b); err != nil {
 			return nil, fmt.Errorf("read %s of the policy %s: %w", AnnotationBounds, o.GetName(), err)
 		}
+		b.Spec.LAN = targetsIn(objects)
 		return &api.Team{ObjectMeta: metav1.ObjectMeta{Name: b.Name}, Spec: b.Spec}, nil
 	}
 	return nil, nil
+}
+
+func targetsIn(guard []wire.Manifest) []string {
+	for _, object := range guard {
+		o := unstructured.Unstructured{Object: object}
+		if text := o.GetAnnotations()[lan.TeamAnnotation]; o.GetKind() == "NetworkPolicy" && text != "" {
+			return strings.Fields(text)
+		}
+	}
+	return nil
 }
 
 // HasHost reports whether a team may serve a host name.

@@ -42,6 +42,19 @@ func TestGuardDependsOnBoundsOnly(t *testing.T) {
 	}
 }
 
+// A site of 0.6 reads no LAN, and must expect the same answer from the policy. A guest's guard is made from Guarded.
+func TestTheLANIsNoPartOfTheProbe(t *testing.T) {
+	printing := loyalty()
+	printing.Spec.LAN = []string{"any:9100", "10.8.0.0/16"}
+	if team.ProbeAnswer(printing) != team.ProbeAnswer(loyalty()) {
+		t.Error("the answer has changed")
+	}
+	objects, _ := team.Objects(printing)
+	if got, err := team.Guarded(objects...); err != nil || !reflect.DeepEqual(got, printing) {
+		t.Errorf("the guard is of %+v: %v", got, err)
+	}
+}
+
 func TestCheckNamesKeysAndLeavesVariablesToTheSite(t *testing.T) {
 	const service, ingress = "apiVersion: v1\nkind: Service\n", "apiVersion: networking.k8s.io/v1\nkind: Ingress\n"
 	pod := func(resources string) string {

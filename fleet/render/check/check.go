@@ -34,6 +34,7 @@ var commitChecks = []struct {
 	{Sites, (*Commit).warnOfExports},
 	{Sites, (*Commit).checkEachSite}, // siteChecks and lineupChecks
 	{Sites, (*Commit).checkDevices},
+	{Sites, (*Commit).checkTeamsLAN},
 	{Repository, (*Commit).warnOfSelectors},
 	{Repository, (*Commit).warnOfTimeZones},
 	{Plan, (*Commit).checkStorage},

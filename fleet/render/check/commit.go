@@ -40,15 +40,16 @@ type Site struct {
 	Declared bool
 	// Authored means that the commit's author can correct that file. Only then may a mistake in the site's own values
 	// refuse the commit.
-	Authored  bool
-	Labels    map[string]string
-	Cohorts   []string
-	TimeZone  string
-	Adopted   bool // a cluster that atoll does not run
-	Nodes     int  // 0 if unknown
-	NodeSizes []NodeSize
-	Apps      []SiteApp
-	Lineup    string // equal for sites with the same variants
+	Authored   bool
+	Labels     map[string]string
+	Cohorts    []string
+	TimeZone   string
+	Adopted    bool // a cluster that atoll does not run
+	Capability int  // that of this binary if unknown
+	Nodes      int  // 0 if unknown
+	NodeSizes  []NodeSize
+	Apps       []SiteApp
+	Lineup     string // equal for sites with the same variants
 }
 
 // NodeSize is what the pods of a node may request together.

@@ -13,6 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/team"
+	"github.com/atollhq/atoll/internal/contract/lan"
 	"github.com/atollhq/atoll/internal/quantity"
 )
 
@@ -30,6 +31,8 @@ type Team struct {
 	api.Team // its name and spec
 	Sites    labels.Selector
 	Line     int
+	// StatesLAN tells an empty lan from none.
+	StatesLAN bool
 
 	own     *Fleet // the team's repository; nil until the team has pushed
 	waiting []*App // apps of own that are not released while the platform has a copy
@@ -89,7 +92,7 @@ func (r teamReader) readTeam(name string, v value) {
 			"use at most %d lower case letters, digits and dashes; fleet is the platform's repository", maxTeamName)
 		return
 	}
-	fields := v.fields("namespaces", "sites", "quota", "hosts", "ports", "variables", "kinds")
+	fields := v.fields("namespaces", "sites", "quota", "hosts", "ports", "lan", "variables", "kinds")
 	for _, item := range shortList(fields["namespaces"]) {
 		r.readNamespace(t, item)
 	}
@@ -110,6 +113,14 @@ func (r teamReader) readTeam(name string, v value) {
 			item.finding(fmt.Sprintf("port %d is also given to team %s", port, other), "give each port to one team, once")
 		}
 		r.ports[port], t.Spec.Ports = name, append(t.Spec.Ports, port)
+	}
+	_, t.StatesLAN = fields["lan"]
+	for _, item := range shortList(fields["lan"]) {
+		target := item.text()
+		if _, err := lan.ParseTarget(target); err != nil {
+			item.finding(err.Error(), `write an address, a subnet or any, with an optional port: "192.168.1.50:9100", 10.8.0.0/16 or "any:9100"`)
+		}
+		t.Spec.LAN = append(t.Spec.LAN, target)
 	}
 	for _, item := range shortList(fields["variables"]) {
 		variable := item.text()

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/atollhq/atoll/internal/contract/lan"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
@@ -64,7 +65,22 @@ func (ns Networks) Contain(addr netip.Addr) bool {
 
 var dnsLabel = regexp.MustCompile(`^[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?$`)
 
+// PodClients returns RouteToPodsFrom, without the empty entries that a variable may leave.
+func (s Spec) PodClients() (all []netip.Prefix) {
+	for _, text := range s.RouteToPodsFrom {
+		if subnet, err := lan.ParseSubnet(text); err == nil {
+			all = append(all, subnet)
+		}
+	}
+	return all
+}
+
 func (s Spec) validateNetworks(ps *problems) {
+	for i, text := range s.RouteToPodsFrom {
+		if _, err := lan.ParseSubnet(text); err != nil && text != "" {
+			ps.add(err.Error(), "write it like 192.168.1.7 or 192.168.1.0/24", "routeToPodsFrom", i)
+		}
+	}
 	mainVIP, _ := netip.ParseAddr(s.VirtualIP)
 	for i, n := range s.Networks {
 		earlier, subnet := s.Networks[:i], n.Prefix()

@@ -31,6 +31,7 @@ type Spec struct {
 	ReleasedVirtualIPs     []string   `json:"releasedVirtualIPs,omitempty"`
 	Networks               Networks   `json:"networks,omitempty"`
 	RouteBetweenNetworks   *bool      `json:"routeBetweenNetworks,omitempty"` // nil leaves each node's default in force
+	RouteToPodsFrom        []string   `json:"routeToPodsFrom,omitempty"`
 	Failover               Failover   `json:"failover,omitempty"`
 	Profile                Profile    `json:"profile,omitempty"`
 	Registries             Registries `json:"registries,omitzero"`

@@ -48,7 +48,7 @@ func List() []Entry {
 		{HostPortTable, "Table `ip cni_hostport`, while a pod has a hostPort", "CNI `portmap`", "Rewritten, except for other runtimes' rules"},
 		{MasqueradeTable, "Table `inet atoll-masq`", "atoll", rewritten},
 		{PolicyTable, "Table `inet atoll-policy`, while a NetworkPolicy applies", "atoll", rewritten},
-		{NetworksTable, "Table `inet atoll-networks`, unless the node routes between all its LANs", "atoll", rewritten},
+		{NetworksTable, "Table `inet atoll-networks`", "atoll", rewritten},
 		{Firewall, "The input, forward and output chains of all other tables", "The host", "[Accept rules, or a report](#host-firewalls)"},
 		{LegacyFirewall, "The default verdicts of `INPUT` and `FORWARD` in legacy iptables", "The host", "[Accept rules, or a report](#host-firewalls)"},
 		{Forwarding, "`net.ipv4.ip_forward`; `forwarding` of `default`, of the node's LAN interfaces and of the tunnel", "atoll", set},

@@ -1,4 +1,5 @@
-// Package networks keeps a node's further LANs apart from its main one, and keeps the node from routing between LANs.
+// Package networks keeps a node's LANs from whatever is not published on them, and from each other. DESIGN.md has the
+// reasons.
 //
 // The package owns the nftables table inet atoll-networks, which exists only while there is something to enforce. The
 // rules outlive the process, and package hostnet has them rewritten after any damage. Each node labels itself with
@@ -9,7 +10,6 @@ package networks
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -19,8 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	coreinformers "k8s.io/client-go/informers/core/v1"
@@ -30,8 +30,9 @@ import (
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/remedy"
+	"github.com/atollhq/atoll/internal/retry"
+	"github.com/atollhq/atoll/pkg/network/drops"
 	"github.com/atollhq/atoll/pkg/network/servicelb"
-	"github.com/atollhq/atoll/pkg/node/registration"
 )
 
 const (
@@ -39,6 +40,9 @@ const (
 	reconcileEvery = time.Second
 	verifyEvery    = 30 * time.Second
 	callTimeout    = 10 * time.Second
+	// After dropsBurst changes, a node tells the hub of its drops once in dropsEvery. A scan must not fill a metered link.
+	dropsBurst = 6
+	dropsEvery = 10 * time.Minute
 )
 
 // Config is what a Filter needs from the node.
@@ -47,12 +51,16 @@ type Config struct {
 	NodeIP          netip.Addr
 	Server          bool
 	PodRange        netip.Prefix // of the cluster
+	ServiceRange    netip.Prefix
 	RoutesByDefault bool
 	Settings        func() settings.Document
 	Core            coreinformers.Interface // the caller starts the informers
 	Client          kubernetes.Interface    // may label the Node
 	// MovedPods returns the pods that do not have their stored address, as after a reboot without quorum.
-	MovedPods func() map[types.UID]netip.Addr
+	MovedPods  func() map[types.UID]netip.Addr
+	VirtualIPs func() []netip.Addr
+	// TeamDrops are published with the Filter's own.
+	TeamDrops func() []error
 	Log       *slog.Logger
 }
 
@@ -62,22 +70,26 @@ type Filter struct {
 	informers []cache.SharedIndexInformer
 	table     table
 	changed   chan struct{}
+	drops     drops.Log
+	dropsPace *rate.Limiter
 
-	rewrite, enforces atomic.Bool
-	changes           loop.Gate
+	rewrite, enforces, stale atomic.Bool
+	changes                  loop.Gate
 
-	mu       sync.Mutex
-	attached []attachment
-	problems []error
-	notes    []error
+	mu        sync.Mutex
+	attached  []attachment
+	problems  []error
+	notes     []error
+	dropped   []error
+	addresses string
 }
 
 // New returns the component. It runs nothing.
 func New(cfg Config) *Filter {
 	cfg.Log = cfg.Log.With("component", "networks")
 	return &Filter{
-		cfg: cfg, changed: make(chan struct{}, 1),
-		informers: []cache.SharedIndexInformer{cfg.Core.Services().Informer(), cfg.Core.Pods().Informer()},
+		cfg: cfg, changed: make(chan struct{}, 1), drops: drops.Log{}, dropsPace: rate.NewLimiter(rate.Every(dropsEvery), dropsBurst),
+		informers: []cache.SharedIndexInformer{cfg.Core.Services().Informer(), cfg.Core.Pods().Informer(), cfg.Core.Nodes().Informer()},
 	}
 }
 
@@ -109,15 +121,19 @@ func (f *Filter) Run(ctx context.Context, ready func()) error {
 	changed, relabel := f.changed, make(chan struct{}, 1)
 	labelling.Go(func() { // apart from the rules, which must not wait for a write without quorum
 		for loop.Wait(ctx, relabel) {
-			f.label(ctx)
+			if err := f.publish(ctx); err != nil {
+				f.cfg.Log.Debug("the node's networks are not published yet", "err", err)
+				retry.Sleep(ctx, reconcileEvery)
+				loop.Wake(relabel)
+			}
 		}
 	})
+	// A node is admitted by the event that also makes the route to its pods.
+	onEvents(f.cfg.Core.Nodes().Informer(), f.Look)
 	// A pod's first connection should not wait for the next tick. Other sites do not pay for the handlers.
 	watch := sync.OnceFunc(func() {
-		wake := func(any) { loop.Wake(changed) }
 		for _, informer := range f.informers {
-			// The call fails only for an informer that has stopped.
-			_, _ = informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: wake, DeleteFunc: wake, UpdateFunc: func(_, o any) { wake(o) }})
+			onEvents(informer, func() { loop.Wake(changed) })
 		}
 	})
 	tick := time.NewTicker(reconcileEvery)
@@ -137,8 +153,9 @@ func (f *Filter) Run(ctx context.Context, ready func()) error {
 		if now.networks {
 			watch()
 		}
-		if now.networks || now != last || verify || periodic || len(f.Problems()) > 0 {
-			if err := f.reconcile(ctx, spec.Networks, now, verify); err != nil { // as when a pod's link appears meanwhile
+		if f.stale.Swap(false) || now.networks || now != last || verify || periodic || len(f.Problems()) > 0 {
+			if err := f.reconcile(ctx, spec, verify, periodic); err != nil { // as when a pod's link appears meanwhile
+				f.stale.Store(true)
 				f.cfg.Log.Debug("networks not reconciled", "err", err)
 			} else {
 				loop.Wake(relabel)
@@ -155,6 +172,18 @@ func (f *Filter) Run(ctx context.Context, ready func()) error {
 	}
 }
 
+func onEvents(informer cache.SharedIndexInformer, do func()) {
+	call := func(any) { do() }
+	// The call fails only for an informer that has stopped.
+	_, _ = informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: call, DeleteFunc: call, UpdateFunc: func(_, o any) { call(o) }})
+}
+
+// Look makes Run read the nodes, the interfaces and the virtual IPs again. It does not wait.
+func (f *Filter) Look() {
+	f.stale.Store(true)
+	loop.Wake(f.changed)
+}
+
 // Rewrite makes Run write the whole table again. It does not wait.
 func (f *Filter) Rewrite() {
 	f.rewrite.Store(true)
@@ -168,22 +197,29 @@ func (f *Filter) TableChanged() { f.changes.Signal() }
 func (f *Filter) Enforces() bool { return f.enforces.Load() }
 
 // mode is what the settings ask of this node, without the details of the networks.
-type mode struct{ networks, routes, chosen bool }
+type mode struct {
+	networks, routes, chosen, synced bool
+	admitted                         string
+}
 
 func (f *Filter) modeOf(spec settings.Spec) mode {
 	routes := cmp.Or(spec.RouteBetweenNetworks, &f.cfg.RoutesByDefault)
-	return mode{networks: len(spec.Networks) > 0, routes: *routes, chosen: spec.RouteBetweenNetworks != nil}
+	return mode{
+		networks: len(spec.Networks) > 0, routes: *routes, chosen: spec.RouteBetweenNetworks != nil,
+		synced: f.synced(), admitted: strings.Join(spec.RouteToPodsFrom, " "),
+	}
 }
 
 // reconcile returns an error only if it could not look at the interfaces.
-func (f *Filter) reconcile(ctx context.Context, networks settings.Networks, m mode, verify bool) error {
+func (f *Filter) reconcile(ctx context.Context, spec settings.Spec, verify, readDrops bool) error {
+	networks, m := spec.Networks, f.modeOf(spec)
 	links, err := listLinks()
 	if err != nil {
 		return err
 	}
 	p := policy{noTransit: !m.routes, podRange: f.cfg.PodRange}
 	for _, l := range links {
-		if l.bridge && !l.isGuest() {
+		if l.bridge && (!l.isGuest() || l.has(f.cfg.NodeIP)) {
 			p.bridges = append(p.bridges, l.name)
 		}
 	}
@@ -206,18 +242,22 @@ func (f *Filter) reconcile(ctx context.Context, networks settings.Networks, m mo
 			notes = append(notes, warning)
 		}
 	}
-	if m.networks && !f.synced() { // the rules of the last process know the Services and pods, and this one does not yet
+	if !m.synced { // the rules of the last process know the nodes, Services and pods, and this one does not yet
 		err = f.table.writeIfMissing(ctx, p.chains())
 	} else {
+		nodes, _ := f.cfg.Core.Nodes().Lister().List(labels.Everything()) // listers do not fail
+		p.guard = f.guardOf(nodes, spec.PodClients(), links)
 		err = f.table.write(ctx, p.chains(), verify)
 	}
-	f.enforces.Store(len(p.networks) > 0 || p.noTransit)
+	f.enforces.Store(len(p.networks) > 0 || p.noTransit || p.guard != nil)
 	if err != nil && ctx.Err() == nil {
 		problems = append(problems, remedy.Wrap(fmt.Errorf("this node's networks may not be kept apart: %w", err),
 			"run `atoll check-config`, which tests the kernel's nftables"))
 	}
+	dropped, addresses := f.updateDrops(p.guard, readDrops), f.ownAddresses(links)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.dropped, f.addresses = dropped, addresses
 	if before := fmt.Sprint(f.problems, f.notes); before != fmt.Sprint(problems, notes) {
 		for _, err := range slices.Concat(problems, notes) {
 			f.cfg.Log.Warn("the node's networks need attention", "err", err, "try", remedy.Of(err))
@@ -225,6 +265,21 @@ func (f *Filter) reconcile(ctx context.Context, networks settings.Networks, m mo
 	}
 	f.attached, f.problems, f.notes = attached, problems, notes
 	return nil
+}
+
+func (f *Filter) updateDrops(g *guard, read bool) (notes []error) {
+	var flows []drops.Flow
+	if read && g != nil {
+		var err error
+		if flows, err = drops.Read(TableName, droppedSet); err != nil {
+			f.cfg.Log.Debug("dropped connections are not known", "err", err)
+		}
+	}
+	f.drops.Update(flows, time.Now(), g.passes)
+	if note := droppedNote(f.drops.Flows()); note != nil {
+		notes = append(notes, note)
+	}
+	return notes
 }
 
 func (f *Filter) synced() bool {
@@ -266,40 +321,6 @@ func (f *Filter) pods(n settings.Network) (all []string) {
 	return all
 }
 
-// label compares with the Node, so that a restarted node also removes the label of a network that is gone.
-func (f *Filter) label(ctx context.Context) {
-	node, err := f.cfg.Core.Nodes().Lister().Get(f.cfg.NodeName)
-	if err != nil {
-		return // not registered yet
-	}
-	var patch struct {
-		Metadata struct {
-			Labels map[string]*string `json:"labels"`
-		} `json:"metadata"`
-	}
-	changes := map[string]*string{}
-	for key := range node.Labels {
-		if name, ours := strings.CutPrefix(key, settings.NetworkLabelPrefix); ours && !f.Own(name).IsValid() {
-			changes[key] = nil
-		}
-	}
-	for _, n := range f.cfg.Settings().Accepted.Spec.Networks {
-		if f.Own(n.Name).IsValid() && !n.AttachedTo(node) {
-			changes[settings.NetworkLabelPrefix+n.Name] = new("true")
-		}
-	}
-	if patch.Metadata.Labels = changes; len(changes) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	data, _ := json.Marshal(patch) // strings always encode
-	options := metav1.PatchOptions{FieldManager: registration.FieldManager}
-	if _, err := f.cfg.Client.CoreV1().Nodes().Patch(ctx, node.Name, types.MergePatchType, data, options); err != nil {
-		f.cfg.Log.Debug("the node's networks are not published yet", "err", err)
-	}
-}
-
 // Own returns this node's address in a network, or the zero address while the node has no working interface there.
 func (f *Filter) Own(network string) netip.Addr {
 	f.mu.Lock()
@@ -319,9 +340,9 @@ func (f *Filter) Problems() []error {
 	return f.problems
 }
 
-// Notes warns of an older node that routes between its networks.
+// Notes names the connections that were dropped lately, and warns of an older node that routes between its networks.
 func (f *Filter) Notes() []error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.notes
+	return slices.Concat(f.dropped, f.notes)
 }

@@ -97,6 +97,7 @@ func newShop(t *testing.T) *shop {
 func (s *shop) restart(factory informers.SharedInformerFactory) {
 	s.filter = New(Config{
 		NodeName: "n1", NodeIP: netip.MustParseAddr("192.0.2.1"), Server: true, PodRange: netip.MustParsePrefix("10.42.0.0/16"),
+		ServiceRange: netip.MustParsePrefix("10.43.0.0/16"), VirtualIPs: func() []netip.Addr { return nil },
 		Core: factory.Core().V1(), MovedPods: func() map[types.UID]netip.Addr { return nil }, Log: slog.New(slog.DiscardHandler),
 	})
 	s.filter.table.nft = s.node.Table(knftables.InetFamily, TableName)
@@ -104,7 +105,7 @@ func (s *shop) restart(factory informers.SharedInformerFactory) {
 
 func (s *shop) reconcile(spec settings.Spec) {
 	s.t.Helper()
-	checktest.NoError(s.t, s.node.Do(func() error { return s.filter.reconcile(s.t.Context(), spec.Networks, s.filter.modeOf(spec), true) }))
+	checktest.NoError(s.t, s.node.Do(func() error { return s.filter.reconcile(s.t.Context(), spec, true, true) }))
 	for _, err := range s.filter.Problems() {
 		if !strings.Contains(err.Error(), "has no link") { // the kernel reports a new link's carrier up to a second late
 			s.t.Fatal(err)

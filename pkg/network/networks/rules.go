@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"sigs.k8s.io/knftables"
+
+	"github.com/atollhq/atoll/pkg/network/drops"
 )
 
 const (
@@ -32,6 +34,7 @@ type policy struct {
 	noTransit bool
 	podRange  netip.Prefix
 	bridges   []string
+	guard     *guard // nil leaves pods and cluster IPs open
 }
 
 // network is a further LAN as one node has it.
@@ -53,13 +56,11 @@ type chain struct {
 // Each network is matched by subnet as well as by interface. The subnet covers the time before the node has seen the
 // interface, and a way round through the main LAN's router. The interface covers other source addresses, and IPv6.
 func (p policy) chains() []chain {
-	if len(p.networks) == 0 && !p.noTransit {
-		return nil
-	}
-	forward := chain{hook: knftables.ForwardHook, priority: knftables.FilterPriority}
 	if len(p.networks) == 0 {
-		forward.rules = p.transitRules()
-		return []chain{forward}
+		return slices.DeleteFunc([]chain{
+			{knftables.InputHook, knftables.FilterPriority, p.inputRules()},
+			{knftables.ForwardHook, knftables.FilterPriority, p.forwardRules()},
+		}, func(c chain) bool { return len(c.rules) == 0 })
 	}
 	// Not "established": a connection from before the network was declared must end.
 	replies := []string{"ct direction reply accept", "ct state related accept"}
@@ -68,7 +69,7 @@ func (p policy) chains() []chain {
 	pre := chain{knftables.PreroutingHook, knftables.ManglePriority, slices.Clone(local)}
 	input := chain{knftables.InputHook, knftables.FilterPriority, slices.Clone(local)}
 	output := chain{knftables.OutputHook, knftables.FilterPriority, slices.Clone(replies)}
-	forward.rules = slices.Clone(replies)
+	forward := chain{knftables.ForwardHook, knftables.FilterPriority, slices.Clone(replies)}
 	// What arrives from any network is settled first, so that no network's rule for pods admits another's packets.
 	for _, n := range p.networks {
 		for _, link := range n.links {
@@ -100,8 +101,26 @@ func (p policy) chains() []chain {
 		// An Ingress of any namespace can name any address as its backend.
 		output.add("meta skuid %d ip daddr %s counter drop", proxyUser, n.subnet)
 	}
-	forward.rules = append(forward.rules, p.transitRules()...)
+	input.rules, forward.rules = append(input.rules, p.inputRules()...), append(forward.rules, p.forwardRules()...)
 	return []chain{pre, input, output, forward}
+}
+
+// inputRules and forwardRules add no chain of their own: 0.6 empties the hooks' chains, and would leave any other.
+func (p policy) inputRules() []string {
+	if p.guard == nil {
+		return nil
+	}
+	return append(p.guard.tunnelRules(), p.guard.rules()...)
+}
+
+func (p policy) forwardRules() (rules []string) {
+	if p.guard != nil {
+		for _, bridge := range p.bridges { // what is only switched may be another cluster's, with the same ranges
+			rules = append(rules, fmt.Sprintf("iifname %q oifname %q ct status ! dnat accept", bridge, bridge))
+		}
+		rules = append(rules, p.guard.rules()...)
+	}
+	return append(rules, p.transitRules()...)
 }
 
 func (p policy) transitRules() []string {
@@ -146,6 +165,7 @@ func replace(tx *knftables.Transaction, chains []chain) {
 			tx.Delete(&knftables.Chain{Name: string(hook)})
 		}
 	}
+	tx.Add(drops.Set(droppedSet))
 	comment := fingerprint(chains)
 	for _, c := range chains {
 		name := string(c.hook)

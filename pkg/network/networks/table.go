@@ -12,7 +12,7 @@ import (
 type table struct {
 	nft     knftables.Interface
 	written string // the fingerprint of what this process wrote last
-	found   bool   // an earlier process has left rules for networks
+	found   bool   // an earlier process has left rules that depend on the API
 }
 
 func (t *table) open() (err error) {
@@ -58,7 +58,7 @@ func (t *table) intact(ctx context.Context, chains []chain) bool {
 		!slices.ContainsFunc(rules, func(r *knftables.Rule) bool { return r.Comment == nil || *r.Comment != t.written })
 }
 
-// writeIfMissing keeps the rules for networks that an earlier process has left.
+// writeIfMissing keeps the rules for networks or the guard that an earlier process has left.
 func (t *table) writeIfMissing(ctx context.Context, chains []chain) error {
 	if t.written != "" {
 		return t.write(ctx, chains, false)
@@ -71,7 +71,7 @@ func (t *table) writeIfMissing(ctx context.Context, chains []chain) error {
 	}
 	listing, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	rules, err := t.nft.ListRules(listing, string(knftables.PreroutingHook))
+	rules, err := t.nft.ListRules(listing, string(knftables.InputHook))
 	if err != nil && !knftables.IsNotFound(err) {
 		return fmt.Errorf("read nftables table %s: %w", TableName, err)
 	}

@@ -175,7 +175,11 @@ func (c *computation) policy(p *networkingv1.NetworkPolicy) {
 	if out {
 		c.isolate(p, Out, local)
 		for _, r := range p.Spec.Egress {
-			c.rule(p, Out, r.To, r.Ports, here)
+			if isTeams(p) && leadsOutside(r) {
+				c.outside(p)
+			} else {
+				c.rule(p, Out, r.To, r.Ports, here)
+			}
 		}
 	}
 }

@@ -21,6 +21,8 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/knftables"
 
+	"github.com/atollhq/atoll/internal/contract/annotation"
+	"github.com/atollhq/atoll/internal/contract/lan"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
@@ -38,8 +40,8 @@ const (
 // Config is what a Controller needs.
 type Config struct {
 	NodeName string
-	// Factory gives the informers, which are shared with the rest of the process. New asks it for pods, namespaces, nodes
-	// and NetworkPolicies; the caller starts it. A transform must leave of a pod: metadata, spec.nodeName, spec.hostNetwork,
+	// Factory gives the informers, which are shared with the rest of the process. New asks it for pods, namespaces, nodes,
+	// Services and NetworkPolicies; the caller starts it. A transform must leave of a pod: metadata, spec.nodeName, spec.hostNetwork,
 	// the ports of containers, status.phase and status.podIPs.
 	Factory  informers.SharedInformerFactory
 	Builtins []Builtin
@@ -48,7 +50,9 @@ type Config struct {
 	// Addresses returns the pods whose address differs from their stored status; a zero address means none. It may be nil.
 	// Call AddressesChanged when the result changes.
 	Addresses func() map[types.UID]netip.Addr
-	Log       *slog.Logger
+	// Site returns the ranges, the API's port and the further networks. Call SiteChanged when the result changes.
+	Site func() Site
+	Log  *slog.Logger
 	// NFT opens the table; nil opens the real one with the nft program in PATH.
 	NFT func() (knftables.Interface, error)
 }
@@ -61,11 +65,16 @@ type Controller struct {
 	namespaces cache.SharedIndexInformer
 	nodes      cache.SharedIndexInformer
 	policies   cache.SharedIndexInformer
+	services   cache.SharedIndexInformer
 
 	podLister       corelisters.PodLister
 	namespaceLister corelisters.NamespaceLister
 	nodeLister      corelisters.NodeLister
 	policyLister    networkinglisters.NetworkPolicyLister
+	serviceLister   corelisters.ServiceLister
+
+	rules Rules // in force; it and drops belong to the goroutine of Run
+	drops teamDrops
 
 	wake   chan struct{} // something may have changed
 	urgent chan struct{} // and somebody waits for it
@@ -79,6 +88,7 @@ type Controller struct {
 	done     uint64        // the last round asked for that is in force
 	round    chan struct{} // closed after each round
 	inForce  bool          // a first round is in force
+	notes    []error
 }
 
 // New makes a Controller. It starts nothing.
@@ -96,6 +106,7 @@ func New(cfg Config) *Controller {
 		nodes: core.Nodes().Informer(), policies: networking.NetworkPolicies().Informer(),
 		podLister: core.Pods().Lister(), namespaceLister: core.Namespaces().Lister(),
 		nodeLister: core.Nodes().Lister(), policyLister: networking.NetworkPolicies().Lister(),
+		services: core.Services().Informer(), serviceLister: core.Services().Lister(),
 		wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1),
 		attached: map[PodKey]attachment{}, round: make(chan struct{}),
 	}
@@ -186,6 +197,7 @@ func (c *Controller) loop(ctx context.Context, table *Table) {
 			}
 			continue
 		case <-check.C:
+			c.noteDrops()
 			if !c.changes.Due() || c.intact(ctx, table) {
 				continue
 			}
@@ -259,11 +271,13 @@ func (c *Controller) sync(ctx context.Context, table *Table) error {
 	if c.rewrite.Swap(false) {
 		table.known = false
 	}
+	c.noteDrops() // a set goes with the last pod of its namespace
 	want := Render(rules)
 	operations, err := table.Sync(ctx, want)
 	if err != nil {
 		return err
 	}
+	c.rules = rules
 	c.enforces.Store(want != nil)
 	c.mu.Lock()
 	c.done, c.inForce = asked, true
@@ -304,6 +318,11 @@ func (c *Controller) compute() (Rules, error) {
 	} else if !apierrors.IsNotFound(err) {
 		return Rules{}, err
 	}
+	if slices.ContainsFunc(policies, isTeams) {
+		nodes, _ := c.nodeLister.List(labels.Everything()) // listers do not fail
+		services, _ := c.serviceLister.List(labels.Everything())
+		node.Site = c.cfg.Site().with(nodes, services, pods)
+	}
 	rules := Compute(pods, namespaces, policies, node)
 	if rules.Hold != nil { // a pod that waits for its volume must not make the node's probe fail
 		for _, podRange := range rules.Hold.CIDRs {
@@ -312,6 +331,26 @@ func (c *Controller) compute() (Rules, error) {
 	}
 	return rules, nil
 }
+
+func (c *Controller) noteDrops() {
+	notes, err := c.drops.update(c.rules, time.Now())
+	if err != nil {
+		c.log.Debug("dropped connections are not known", "err", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.notes = notes
+}
+
+// Notes names the connections of teams that were dropped lately.
+func (c *Controller) Notes() []error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.notes
+}
+
+// SiteChanged makes the controller call Config.Site again.
+func (c *Controller) SiteChanged() { c.poke() }
 
 // Rewrite makes Run write the whole table again. It does not wait.
 func (c *Controller) Rewrite() {
@@ -367,6 +406,7 @@ func (c *Controller) watch() (synced []cache.InformerSynced, stop func(), err er
 		{c.namespaces, namespaceChanged, nil},
 		{c.nodes, c.nodeChanged, nil},
 		{c.policies, policyChanged, nil},
+		{c.services, serviceChanged, nil},
 	} {
 		reg, err := w.informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 			AddFunc: func(any) { c.poke() },
@@ -417,11 +457,21 @@ func namespaceChanged(before, after any) bool {
 func (c *Controller) nodeChanged(before, after any) bool {
 	a, aok := before.(*corev1.Node)
 	b, bok := after.(*corev1.Node)
-	return !aok || !bok || b.Name == c.cfg.NodeName && !slices.Equal(a.Spec.PodCIDRs, b.Spec.PodCIDRs)
+	return !aok || !bok || b.Name == c.cfg.NodeName && !slices.Equal(a.Spec.PodCIDRs, b.Spec.PodCIDRs) ||
+		!slices.Equal(lan.Addresses(a), lan.Addresses(b)) || a.Annotations[annotation.NodePorts] != b.Annotations[annotation.NodePorts]
+}
+
+func serviceChanged(before, after any) bool {
+	a, aok := before.(*corev1.Service)
+	b, bok := after.(*corev1.Service)
+	return !aok || !bok || !slices.EqualFunc(a.Spec.Ports, b.Spec.Ports, func(p, q corev1.ServicePort) bool {
+		return p.NodePort == q.NodePort && p.Protocol == q.Protocol
+	})
 }
 
 func policyChanged(before, after any) bool {
 	a, aok := before.(*networkingv1.NetworkPolicy)
 	b, bok := after.(*networkingv1.NetworkPolicy)
-	return !aok || !bok || a.UID != b.UID || a.Generation != b.Generation || a.Generation == 0
+	return !aok || !bok || a.UID != b.UID || a.Generation != b.Generation || a.Generation == 0 ||
+		a.Annotations[lan.TeamAnnotation] != b.Annotations[lan.TeamAnnotation]
 }

@@ -13,6 +13,7 @@
 //     retransmission instead of an error.
 //   - Rules stay in force when the process stops, and are replaced, not removed, when it starts again.
 //   - Parts that other clusters run as pods and atoll runs in its own process (DNS) count as pods for egress rules: see Builtin.
+//   - The policy of a fleet's team leads to the internet, and not to the LAN or the nodes: see Site.
 //
 // DESIGN.md beside this file explains the table and the decisions.
 package policy
@@ -42,6 +43,8 @@ type Node struct {
 	// Attached holds the addresses that the pod network just gave to pods of this node.
 	// They win over the addresses in the status of the pod, which come a second or two later.
 	Attached map[PodKey][]netip.Addr
+	// Site is needed only where a team has a policy.
+	Site Site
 }
 
 // Builtin is a part of atoll that other clusters run as pods behind a Service, and that atoll runs in its own process.

@@ -19,6 +19,9 @@ type Rules struct {
 	Endpoints map[string]EndpointSet
 	// Hold is not nil while a pod that must be isolated has no known address yet.
 	Hold *Hold
+	// Teams names the team of each namespace whose drops outside PodRange are recorded.
+	Teams    map[string]string
+	PodRange netip.Prefix
 	// Problems are parts of policies that could not be read and therefore allow nothing. Sorted.
 	Problems []string
 }
@@ -68,6 +71,9 @@ type Allow struct {
 	// Builtins, when not empty, replaces all of the above: the destination that the pod asked for, before service
 	// translation, must be one of these.
 	Builtins []Endpoint
+	// TranslatedOutside, when valid, replaces all of the above: the node has translated the destination, and the pod had
+	// asked for one outside this range of Services. That is a published port.
+	TranslatedOutside netip.Prefix
 }
 
 // Hold drops new connections of addresses in the node's pod prefixes that nobody is known to own. It keeps a pod isolated
@@ -128,6 +134,9 @@ func (r Rules) anyAllows(iso Isolation, f Flow) bool {
 }
 
 func (r Rules) allowMatches(a Allow, peer netip.Addr, f Flow) bool {
+	if a.TranslatedOutside.IsValid() {
+		return f.AskedAddr != f.Dst && !a.TranslatedOutside.Contains(f.AskedAddr)
+	}
 	if len(a.Builtins) > 0 {
 		return slices.Contains(a.Builtins, Endpoint{f.AskedAddr, f.Protocol, f.AskedPort})
 	}

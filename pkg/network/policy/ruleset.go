@@ -29,6 +29,7 @@ type Set struct {
 	Type     string
 	Comment  string
 	Verdicts bool
+	Drops    bool               // the kernel fills it; see package drops
 	Elements map[string]Element // by key, the parts of a key joined with " . "
 }
 
@@ -74,8 +75,8 @@ func Render(r Rules) *Ruleset {
 	for key := range r.Policies {
 		out.policy(r, key)
 	}
-	out.isolated(r.Ingress, In)
-	out.isolated(r.Egress, Out)
+	out.isolated(r, r.Ingress, In)
+	out.isolated(r, r.Egress, Out)
 	return out
 }
 
@@ -86,7 +87,11 @@ func (s *Ruleset) frame(r Rules) {
 	const neighbours = "icmpv6 type { nd-router-solicit, nd-neighbor-solicit, nd-neighbor-advert, " +
 		"mld-listener-report, mld-listener-done, mld2-listener-report } accept"
 	s.Chains[chainForward] = Chain{Hook: knftables.ForwardHook, Rules: []string{known, "goto " + chainFromPods}}
-	s.Chains[chainInput] = Chain{Hook: knftables.InputHook, Rules: []string{known, neighbours, "goto " + chainFromPods}}
+	input := []string{known, neighbours}
+	if len(r.Teams) > 0 {
+		input = append(input, noLinkLocal)
+	}
+	s.Chains[chainInput] = Chain{Hook: knftables.InputHook, Rules: append(input, "goto "+chainFromPods)}
 
 	from, to := Chain{}, Chain{}
 	for _, f := range families() {
@@ -160,7 +165,7 @@ func (s *Ruleset) hold(h *Hold) {
 // The chain is the pod's own and keeps its name for as long as the pod is there. If its name said what is in it, a change of
 // policy would change the map, and a packet on its way in that moment would find the new chain by the new map, but still
 // with its old content, which is none: it would pass. Rules of one chain, on the other hand, change at once.
-func (s *Ruleset) isolated(pods map[netip.Addr]Isolation, dir Direction) {
+func (s *Ruleset) isolated(r Rules, pods map[netip.Addr]Isolation, dir Direction) {
 	name := chainToPods
 	if dir == Out {
 		name = chainFromPods
@@ -170,7 +175,7 @@ func (s *Ruleset) isolated(pods map[netip.Addr]Isolation, dir Direction) {
 		for a, iso := range pods {
 			if f.has(a) {
 				m.Elements[a.String()] = Element{Verdict: "goto " + podName(iso.Pod, dir)}
-				s.Chains[podName(iso.Pod, dir)] = s.pod(iso)
+				s.Chains[podName(iso.Pod, dir)] = s.pod(r, iso, dir)
 			}
 		}
 		s.Sets[name+f.suffix] = m
@@ -178,12 +183,15 @@ func (s *Ruleset) isolated(pods map[netip.Addr]Isolation, dir Direction) {
 }
 
 // pod goes through the policies of a pod and drops what none of them allows.
-func (s *Ruleset) pod(iso Isolation) Chain {
+func (s *Ruleset) pod(r Rules, iso Isolation, dir Direction) Chain {
 	var c Chain
 	for _, key := range iso.Policies {
 		if _, ok := s.Chains[policyName(key)]; ok { // else it allows nothing
 			c.Rules = append(c.Rules, "jump "+policyName(key))
 		}
+	}
+	if dir == Out && r.Teams[iso.Pod.Namespace] != "" {
+		c.Rules = append(c.Rules, s.record(r, iso.Pod.Namespace))
 	}
 	c.Rules = append(c.Rules, "counter drop")
 	return c
@@ -253,6 +261,9 @@ func (s *Ruleset) allow(a Allow, dir Direction) []string {
 	field, verdict := "saddr", acceptIn
 	if dir == Out {
 		field, verdict = "daddr", acceptOut
+	}
+	if a.TranslatedOutside.IsValid() {
+		return []string{fmt.Sprintf("ct status dnat ct original ip daddr != %s %s", a.TranslatedOutside, verdict)}
 	}
 	var rules []string
 	for _, b := range a.Builtins {

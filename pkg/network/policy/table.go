@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"sigs.k8s.io/knftables"
+
+	"github.com/atollhq/atoll/pkg/network/drops"
 )
 
 // Table keeps the nftables table equal to a Ruleset. It is not safe for concurrent use.
@@ -277,9 +279,12 @@ func setObject(name string, s Set) knftables.Object {
 }
 
 func addSet(tx *knftables.Transaction, name string, s Set) {
-	if s.Verdicts {
+	switch {
+	case s.Verdicts:
 		tx.Add(&knftables.Map{Name: name, Type: s.Type, Comment: text(s.Comment)})
-	} else {
+	case s.Drops:
+		tx.Add(drops.Set(name))
+	default:
 		tx.Add(&knftables.Set{Name: name, Type: s.Type, Comment: text(s.Comment)})
 	}
 }

@@ -67,7 +67,7 @@ func Table(api int) []Port {
 	const (
 		ingress = "[Ingress](docs/site/ingress.md), while the site has one"
 		routes  = "What the route asks for"
-		dns     = "None, until the node has DNS additions"
+		dns     = "Source address"
 	)
 	return []Port{
 		tcp(80, All, LAN, ingress, routes),
@@ -75,7 +75,7 @@ func Table(api int) []Port {
 		tcp(api, All, LAN, "Kubernetes API, joining, datastore replication and the [status page](docs/site/status-page.md); servers only",
 			"TLS with a certificate or token, except for the status page"),
 		udp(6443, All, Nodes, "Discovery by multicast, broadcast and probes of the subnet", "Joining needs a token"),
-		udp(8472, All, Nodes, "VXLAN for pod traffic to nodes in other subnets", "None"),
+		udp(8472, All, Nodes, "VXLAN for pod traffic to nodes in other subnets", "Source address"),
 		udp(51820, All, Nodes, "[WireGuard](docs/site/networking.md#encrypt-pod-traffic) in place of VXLAN, if turned on", "The nodes' keys"),
 		udp(10270, All, Nodes, "Unlocking encrypted disks, in mode `peers` and while locked", "Signed requests of the site's nodes"),
 		tcp(10250, All, PodsAndNodes, "kubelet", "TLS with a certificate or token"),

@@ -888,6 +888,13 @@ func schema_atollhq_atoll_fleet_api_SiteNode(ref common.ReferenceCallback) commo
 							Format:      "",
 						},
 					},
+					"dropped": {
+						SchemaProps: spec.SchemaProps{
+							Description: "Dropped says which connections between pods and the LAN the node has dropped in the last day, and which setting admits them.",
+							Type:        []string{"string"},
+							Format:      "",
+						},
+					},
 				},
 				Required: []string{"name", "ready"},
 			},
