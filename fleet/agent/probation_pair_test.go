@@ -10,9 +10,11 @@ import (
 func (s *shop) wantTradeFailure(app string, state wire.State, rollback bool) {
 	s.t.Helper()
 	st := s.await(app, state)
-	text := statustext.Parse(st.Text).Activated()
-	if stopped, back := text.StoppedTrade(), text.RollsBack(); !stopped || back != rollback {
-		s.t.Errorf("the hub misreads %q: stopped the trade %t, rolls back %t", st.Text, stopped, back)
+	if !st.Facts.Stated || !st.Facts.StoppedTrade || st.Facts.Rollback.Happens() != rollback {
+		s.t.Errorf("%q has the facts %+v", st.Text, st.Facts)
+	}
+	if read := statustext.WithFacts(wire.AppStatus{Text: st.Text}).Facts; !read.StoppedTrade || read.Rollback != st.Facts.Rollback {
+		s.t.Errorf("a hub of 0.6 misreads %q as %+v", st.Text, read)
 	}
 }
 

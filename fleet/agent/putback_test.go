@@ -177,7 +177,8 @@ func TestTakeBackThatCrashesIsBlocked(t *testing.T) {
 	r.takeBack(first)
 	r.pods("till:1", 0)
 	r.eventually("the suspect's pod does not count", func() bool {
-		return r.facts() == probation.App{Phase: probation.Starting, Interrupts: true}
+		facts := r.facts()
+		return facts.Phase == probation.Starting && facts.Interrupts
 	})
 	crash("3")
 	r.reaches(probation.Blocked)

@@ -14,7 +14,6 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/releases"
 	"github.com/atollhq/atoll/fleet/agent/transfer"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/link/channel"
 	"github.com/atollhq/atoll/fleet/link/content"
 	"github.com/atollhq/atoll/internal/retry"
@@ -91,7 +90,7 @@ func (r *recovery) restoreReleases(ctx context.Context, site string, order wire.
 	assigned := depot.ByName(d.Assigned())
 	for _, app := range apps {
 		wanted, isAssigned := assigned[app.Name]
-		stoppedTrade := site == own && r.talk.judge != nil && statustext.App{Reason: app.Reason}.StoppedTrade()
+		stoppedTrade := site == own && r.talk.judge != nil && app.StoppedTrade()
 		if !isAssigned && d.Assigned() != nil && (!stoppedTrade || app.Failed != "") {
 			continue
 		}
@@ -144,7 +143,7 @@ func (r *recovery) restoreTrial(ctx context.Context, d *depot.Depot, who Identit
 	if good.Secrets, err = releases.SealSecrets(who, good.Bundle, release.Secrets); err != nil {
 		return nil, err
 	}
-	t.Restore(good, app.Failed, app.Reason)
+	t.Restore(good, app.Failed, app.Reason, app.StoppedTrade())
 	// The trial goes first: the datastore keeps only the bundles that something names.
 	if err := t.Write(ctx, d.KV, app.Name, r.talk.epoch); err != nil {
 		return nil, err

@@ -20,8 +20,10 @@ func (t *site) judge(want *wire.Desired, now time.Time) []wire.AppStatus {
 		st := wire.AppStatus{Name: a.Name, Bundle: a.Bundle, Wanted: a.Bundle, State: wire.StateHealthy, Objects: 1, Since: now}
 		if t.sim.fails(a) {
 			st.State, st.Text = wire.StateDegraded, t.sim.failure(a.Name)
+			st.Facts = wire.AppFacts{Stated: true, StoppedTrade: t.sim.cfg.Verdicts}
 			if good := t.good[a.Name]; good != "" {
-				st.State, st.Text, st.Bundle = wire.StateRolledBack, string(statustext.RolledBack)+st.Text, good
+				st.State, st.Bundle, st.Facts.Rollback = wire.StateRolledBack, good, wire.RolledBackFully
+				st.Text = statustext.App{Rollback: st.Facts.Rollback, Reason: st.Text}.Format()
 			}
 		} else {
 			t.good[a.Name] = a.Bundle

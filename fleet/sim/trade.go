@@ -54,7 +54,7 @@ func (t *site) stopTrading(ctx context.Context, want *wire.Desired) {
 		was, _ := find(t.apps, a.Name)
 		if a.State == wire.StateRolledBack && (was.State != a.State || was.Wanted != a.Wanted) {
 			apps[i].State, apps[i].Bundle = wire.StateProgressing, a.Wanted
-			apps[i].Text = failedCheck(a.Name)
+			apps[i].Text, apps[i].Facts = failedCheck(a.Name), wire.AppFacts{Stated: true}
 			closes = true
 		}
 	}

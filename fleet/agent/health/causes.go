@@ -80,9 +80,9 @@ func failingProbe(p *corev1.Pod) string {
 		if i < 0 || status.Ready || status.State.Running == nil {
 			continue
 		}
-		name, probe := "readiness", containers[i].ReadinessProbe
-		if containers[i].StartupProbe != nil && (status.Started == nil || !*status.Started) {
-			name, probe = "startup", containers[i].StartupProbe
+		name, probe := "readiness", awaitedProbe(&containers[i], &status)
+		if probe == containers[i].StartupProbe {
+			name = "startup"
 		}
 		if probe != nil {
 			return fmt.Sprintf("container %s does not pass its %s probe (%s)", status.Name, name, describeProbe(probe))

@@ -57,15 +57,12 @@ var withoutStatus = map[string]bool{
 
 const defaultDeadline = 5 * time.Minute
 
-const podsRefused = "its pods cannot be made: "
-
 // Findings are what the objects and the rules of an app say.
 type Findings struct {
 	Objects, rules []Verdict
 	times          []time.Duration // that the rules may take
 	Pulls          bool            // a pod waits for its image
 	Starting       []cluster.Ref   // objects that may run pods and are not healthy; routes and settings do not count
-	Refused        bool            // the API refuses the pods of a workload, as for a quota
 }
 
 // Check looks at an app. Its objects and rules may take most unless a rule says otherwise.
@@ -85,7 +82,6 @@ func Check(ctx context.Context, c *cluster.Cluster, refs []cluster.Ref, rules []
 		if v.State != wire.StateHealthy && !passive {
 			f.Starting = append(f.Starting, r)
 		}
-		f.Refused = f.Refused || strings.Contains(v.Text, podsRefused)
 	}
 	f.Objects = append(f.Objects, addresses...)
 	for _, rule := range rules {

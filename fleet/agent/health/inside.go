@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/portforward"
@@ -28,24 +29,46 @@ type podPort struct {
 
 // RoundTrip implements http.RoundTripper.
 func (p podPort) RoundTrip(r *http.Request) (*http.Response, error) {
-	conn, err := p.connect(r.Context())
+	_, data, err := p.open(r.Context()) // an error ends the data as well
 	if err != nil {
-		return nil, fmt.Errorf("reach port %d of pod %s/%s: %w", p.port, p.namespace, p.pod, err)
+		return nil, err
 	}
-	var stream httpstream.Stream
-	for _, kind := range []string{corev1.StreamTypeError, corev1.StreamTypeData} { // an error ends the data as well, so nobody reads it
+	if err := r.Write(data); err != nil {
+		return nil, err
+	}
+	return http.ReadResponse(bufio.NewReader(data), r)
+}
+
+// accepts reports whether something listens on the port. The kubelet reports only a refusal, so silence means yes.
+func (p podPort) accepts(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	failures, _, err := p.open(ctx)
+	if err != nil {
+		return false
+	}
+	defer time.AfterFunc(time.Second, cancel).Stop()
+	n, _ := failures.Read(make([]byte, 1)) // it ends with the connection
+	return n == 0
+}
+
+// open returns the two streams of a forwarded connection.
+func (p podPort) open(ctx context.Context) (failures, data httpstream.Stream, err error) {
+	conn, err := p.connect(ctx)
+	if err != nil {
+		return nil, nil, fmt.Errorf("reach port %d of pod %s/%s: %w", p.port, p.namespace, p.pod, err)
+	}
+	create := func(kind string) (httpstream.Stream, error) {
 		headers := http.Header{}
 		headers.Set(corev1.StreamType, kind)
 		headers.Set(corev1.PortHeader, strconv.Itoa(int(p.port)))
 		headers.Set(corev1.PortForwardRequestIDHeader, "0")
-		if stream, err = conn.CreateStream(headers); err != nil {
-			return nil, err
-		}
+		return conn.CreateStream(headers)
 	}
-	if err := r.Write(stream); err != nil {
-		return nil, err
+	if failures, err = create(corev1.StreamTypeError); err == nil {
+		data, err = create(corev1.StreamTypeData)
 	}
-	return http.ReadResponse(bufio.NewReader(stream), r)
+	return failures, data, err
 }
 
 func (p podPort) connect(ctx context.Context) (httpstream.Connection, error) {

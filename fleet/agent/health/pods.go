@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fluxcd/cli-utils/pkg/kstatus/status"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -48,19 +47,21 @@ func PodTrouble(ctx context.Context, c *cluster.Cluster, workload *unstructured.
 			return cause, false
 		}
 	}
-	if o, err := status.GetObjectWithConditions(workload.Object); err == nil {
-		for _, c := range o.Status.Conditions {
-			if c.Type == string(appsv1.DeploymentReplicaFailure) && c.Status == corev1.ConditionTrue {
-				return podsRefused + c.Message, false
-			}
-		}
-	}
-	if len(pods.Items) == 0 { // the other workloads have no condition for this
-		if message := c.LastEvent(ctx, workload, "FailedCreate"); message != "" {
-			return podsRefused + message, false
-		}
+	if message := refusalOf(ctx, c, workload, len(pods.Items)); message != "" {
+		return "its pods cannot be made: " + message, false
 	}
 	return "", false
+}
+
+// refusalOf says why the API refuses the pods of a workload that has so many, or returns "".
+func refusalOf(ctx context.Context, c *cluster.Cluster, workload *unstructured.Unstructured, pods int) string {
+	if failure := conditionOf(workload, string(appsv1.DeploymentReplicaFailure)); failure.Status == corev1.ConditionTrue {
+		return cmp.Or(failure.Message, failure.Type)
+	}
+	if pods == 0 { // the other workloads have no condition for this
+		return c.LastEvent(ctx, workload, "FailedCreate")
+	}
+	return ""
 }
 
 // selectedPods lists the pods of a workload. ok is false if they cannot be listed.
@@ -107,6 +108,11 @@ func PullOf(p *corev1.Pod) string {
 	return ""
 }
 
+// imageFailures are the reasons with which a container waits for an image that the node cannot get.
+var imageFailures = []string{
+	"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError", "RegistryUnavailable", "SignatureValidationFailed",
+}
+
 // TroubleOf says why a pod does not run, in words that stay the same from one try of the kubelet to the next; nothing when it runs or may soon.
 func TroubleOf(p *corev1.Pod) string {
 	if p.DeletionTimestamp != nil {
@@ -118,9 +124,10 @@ func TroubleOf(p *corev1.Pod) string {
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		ended := c.State.Terminated
 		if w := c.State.Waiting; w != nil {
-			switch w.Reason {
-			case "ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError", "RegistryUnavailable", "SignatureValidationFailed":
+			if slices.Contains(imageFailures, w.Reason) {
 				return fmt.Sprintf("image %s cannot be pulled: %s", c.Image, cmp.Or(pullCause(w.Message), w.Reason))
+			}
+			switch w.Reason {
 			case "CreateContainerConfigError", "CreateContainerError", "RunContainerError":
 				return fmt.Sprintf("container %s cannot be started: %s", c.Name, cmp.Or(w.Message, w.Reason))
 			case "CrashLoopBackOff":

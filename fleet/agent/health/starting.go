@@ -2,7 +2,6 @@ package health
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -14,18 +13,14 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/cluster"
 )
 
-// Interrupts reports whether an object that is not healthy yet may be out of service, or be migrating data. The pods
+// interrupts reports whether an object that is not healthy yet may be out of service, or be migrating data. The pods
 // of a custom resource are unknown, so such an object counts.
-func Interrupts(ctx context.Context, c *cluster.Cluster, r cluster.Ref) bool {
+func interrupts(r cluster.Ref, live *unstructured.Unstructured) bool {
 	if !r.Rolls() {
 		custom := strings.Contains(r.Group, ".") && !strings.HasSuffix(r.Group, "k8s.io")
 		return custom || r.HasPods() || r.GroupKind() == "/Pod"
 	}
-	live, err := c.Get(ctx, r.GVK(), r.Namespace, r.Name)
-	if err != nil || live == nil {
-		return true
-	}
-	return replacedAllReady(live)
+	return live == nil || replacedAllReady(live)
 }
 
 // replacedAllReady reports whether a workload has no ready pod because of its update. If a Deployment still has
@@ -39,37 +34,13 @@ func replacedAllReady(workload *unstructured.Unstructured) bool {
 	return count("readyReplicas")+count("numberReady") == 0 && !earlier
 }
 
-// Crashes reports whether a container of a workload's present template fails. The pods that are being replaced do not
-// count: during a rollback, those are expected to fail.
-func Crashes(ctx context.Context, c *cluster.Cluster, r cluster.Ref) bool {
-	if !r.Rolls() {
-		return false
-	}
-	live, err := c.Get(ctx, r.GVK(), r.Namespace, r.Name)
-	if err != nil || live == nil || !isObserved(live) {
-		return false
-	}
-	pods, _ := selectedPods(ctx, c, live)
-	return slices.ContainsFunc(pods.Items, func(p corev1.Pod) bool {
-		containers := slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses)
-		return p.DeletionTimestamp == nil && slices.ContainsFunc(containers, containerFails) && isUpToDate(ctx, c, live, &p)
-	})
-}
-
-func containerFails(c corev1.ContainerStatus) bool {
-	if w := c.State.Waiting; w != nil {
-		return slices.Contains([]string{"CrashLoopBackOff", "CreateContainerConfigError", "RunContainerError"}, w.Reason)
-	}
-	ended := c.State.Terminated
-	if ended == nil && !c.Ready {
-		ended = c.LastTerminationState.Terminated
-	}
-	return ended != nil && ended.ExitCode != 0 && !strings.HasSuffix(ended.Reason, "Unknown") // as after a power cut
-}
+const deploymentRevision = "deployment.kubernetes.io/revision"
 
 // isUpToDate reports whether a pod was made from its workload's present template.
 func isUpToDate(ctx context.Context, c *cluster.Cluster, workload *unstructured.Unstructured, p *corev1.Pod) bool {
 	switch workload.GetKind() {
+	case "Job", "Pod":
+		return true
 	case "StatefulSet":
 		revision, _, _ := unstructured.NestedString(workload.Object, "status", "updateRevision")
 		return p.Labels[appsv1.StatefulSetRevisionLabel] == revision
@@ -80,8 +51,7 @@ func isUpToDate(ctx context.Context, c *cluster.Cluster, workload *unstructured.
 	if owner == nil {
 		return false
 	}
-	const revision = "deployment.kubernetes.io/revision"
 	var set appsv1.ReplicaSet
 	err := c.Client.Get(ctx, client.ObjectKey{Namespace: p.Namespace, Name: owner.Name}, &set)
-	return err == nil && set.Annotations[revision] == workload.GetAnnotations()[revision]
+	return err == nil && set.Annotations[deploymentRevision] == workload.GetAnnotations()[deploymentRevision]
 }

@@ -9,9 +9,6 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/team"
 )
 
-// Deferred begins the text of a healthy app that has yet to delete some objects.
-const Deferred = "not deleted yet: "
-
 // Join joins the parts of a status that are not empty.
 func Join(parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; ")

@@ -8,6 +8,8 @@ type App struct {
 	Role  Role
 	// Interrupts is set while a Starting app runs a hook or a Job, or has replaced all ready pods of a workload.
 	Interrupts bool
+	// Starts are the objects for which a Starting app waits.
+	Starts []Start
 	// Upgrades is set for the app with the ClusterVersion, once the worker has read its bundle.
 	Upgrades bool
 }
@@ -19,7 +21,8 @@ type Phase int
 const (
 	// Blocked releases wait for something else, or cannot be applied.
 	Blocked Phase = iota
-	// Starting releases replace pods or run hooks. The app's own deadline bounds an outage meanwhile.
+	// Starting releases replace pods or run hooks. That excuses an outage until the app's deadline, or until one
+	// of its Starts is stuck.
 	Starting
 	// Started releases have their full effect.
 	Started

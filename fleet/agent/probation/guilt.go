@@ -31,15 +31,16 @@ func (s *state) conclude(v view) {
 
 // explains reports whether the outage can be blamed on a suspect without trying the suspect again. A reopening alone
 // can be chance, as when a payment provider fails for a minute. So the site has to have closed right after the push and
-// reopened right after the rollback, or to have reopened without the suspect before.
+// reopened right after the rollback, or to have reopened without the suspect before, or the suspect's own pods have to
+// have been stuck.
 func (s *state) explains(p *suspect, v view) bool {
 	r := s.Search
-	// While a rollback is stuck, the pods of the suspect itself may be what serves.
-	stuck := s.has(p, func(c *change) bool { return !c.Progress.Hold && v.apps[c.App].Phase < Started })
+	// Until a rollback is through, the pods of the suspect itself may be what serves.
+	pending := s.has(p, func(c *change) bool { return !c.Progress.Hold && v.apps[c.App].Phase < Started })
 	switch {
-	case p.Returns >= maxReturns:
+	case p.Returns >= maxReturns, p.wasStuck && !pending && !r.Resting:
 		return true
-	case stuck, r.Confounded:
+	case pending, r.Confounded:
 		return false
 	case p.Returns > 0:
 		return true

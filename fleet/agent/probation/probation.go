@@ -1,5 +1,9 @@
-// Package probation judges releases by the site's verdict. A site that stops trading returns to the state that last
-// traded, and finds the guilty push by putting the others back while it sells. DESIGN.md describes the records.
+// Package probation decides what a site rolls back. The worker reports what it finds, and applies what is decided here.
+// DESIGN.md describes the records.
+//
+// A Trial decides on one app's release, by its health, its hooks and its metric rules. The Judge decides on pushes, by
+// the site's verdict: a site that stops trading returns to the state that last traded, and finds the guilty push by
+// putting the others back while it sells.
 //
 // The activator announces each change here before it activates the change, and makes active what Assess returns. So a
 // rollback is the activation of earlier releases, which covers new and removed apps too, and needs no hub. The type

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/agent/health"
 	"github.com/atollhq/atoll/fleet/agent/probation"
 	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/agent/records/recordstest"
@@ -27,6 +28,9 @@ type release struct {
 	strands    bool
 	spoils     bool // its Job loads data with which nothing sells, until the Job of another release has run
 	progress   wire.Progress
+	data       bool // the app is a database
+	// obstacle is met from 4 s after the activation. A container that is Exiting has runs with the kubelet's backoff.
+	obstacle health.Obstacle
 }
 
 type app struct {
@@ -46,9 +50,10 @@ type app struct {
 type shop struct {
 	*testing.T
 	probation.Observation
-	judge *probation.Judge
-	kv    *recordstest.KV
-	apps  map[string]*app
+	judge   *probation.Judge
+	kv      *recordstest.KV
+	awaited probation.Awaited
+	apps    map[string]*app
 
 	now, failing   int // failing is how long no sale has worked
 	outsideUntil   int
@@ -112,7 +117,35 @@ func (s *shop) facts(name string, _ bool) probation.App {
 	}
 	facts := s.progress(name)
 	facts.Upgrades = a.upgrades
+	for _, other := range s.apps {
+		s.awaited.Note(s.starts(other), time.Now())
+	}
+	for _, start := range s.starts(a) {
+		facts.Starts = append(facts.Starts, s.awaited.For(start))
+	}
 	return facts
+}
+
+func (s *shop) starts(a *app) []health.Start {
+	r, age := a.releases[a.active], s.now-a.activatedAt
+	if a.serving == a.active {
+		return nil
+	}
+	start, began := health.Start{Data: r.data, Interrupts: r.down, Retry: 12 * time.Second}, 4
+	switch {
+	case age < 4:
+	case r.obstacle != health.Exiting:
+		start.Obstacle = r.obstacle
+	case age < 16:
+		start.Obstacle = health.Faltering
+	default:
+		start.Obstacle, began = health.Exiting, 16
+		for pause := 20; began+pause <= age; pause *= 2 {
+			began += pause
+		}
+	}
+	start.Since = time.Now().Add(time.Duration(began-age) * time.Second)
+	return []health.Start{start}
 }
 
 const restartsAfter = 6

@@ -48,7 +48,9 @@ type suspect struct {
 
 	closed  time.Duration // of outage that nothing excuses
 	settled time.Duration // since the suspect has taken its full effect
-	moved   bool          // by the present search, so its starting pods are the search's own doing
+	// wasStuck is set if the site was closed while the suspect was stuckByItself, since the suspect last ran.
+	wasStuck bool
+	moved    bool // by the present search, so its starting pods are the search's own doing
 }
 
 // change is the step of one app from one release to the next. The empty key stands for the app's absence.

@@ -116,7 +116,7 @@ func (j *Judge) progress(v view) string {
 	case len(out) > 0 && s.Search != nil:
 		return text + "has taken back " + appsOf(out) + "; it goes on searching " + seconds(s.Search.patience(v)) + " after those pods have started"
 	case len(starting) > 0:
-		return text + "acts once the pods of " + appsOf(starting) + " have started, at the latest at their progressDeadline"
+		return text + "acts once the pods of " + appsOf(starting) + " have started or cannot start, at the latest at their progressDeadline"
 	case slices.ContainsFunc(s.eligible(v), func(p *suspect) bool { return s.fresh(p) && !p.Fix }):
 		return text + "acts after " + seconds(v.times.Confirm) + " of outage"
 	}

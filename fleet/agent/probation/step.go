@@ -26,6 +26,8 @@ func (s *state) step(v view) {
 			p.settled = 0
 		}
 		switch {
+		case v.stopped && !v.recovering && s.stuck(p, v): // the site has waited already
+			p.closed, p.wasStuck = v.times.Outage, s.stuckByItself(p, v)
 		// Short recoveries do not reset the sum, or a release that opens and closes the shop by turns would stay.
 		case v.recovering, v.proven, interrupted, s.starting(p, v):
 			p.closed = 0
@@ -98,7 +100,7 @@ func (c *change) tick(v view, inEffect bool) {
 // watch is the step of a site that trades.
 func (s *state) watch(v view) {
 	for _, p := range s.Suspects {
-		p.Fix, p.moved = false, false
+		p.Fix, p.moved, p.wasStuck = false, false, p.wasStuck && p.Standing != running
 		if p.Cleared && p.Standing == running && s.passed(p) {
 			p.Cleared, p.Returns = false, 0
 		}
@@ -115,6 +117,7 @@ func (s *state) watch(v view) {
 // move takes a suspect back or puts it back. What the site has traded so far proves nothing about the result.
 func (s *state) move(p *suspect, to standing) {
 	p.Standing, p.moved, p.closed, p.Cleared = to, true, 0, p.Cleared && to == running
+	p.wasStuck = p.wasStuck && to != running
 	for _, c := range s.Changes {
 		c.traded = 0
 	}
@@ -122,14 +125,14 @@ func (s *state) move(p *suspect, to standing) {
 
 // starting reports whether a suspect has yet to take its full effect on sales.
 func (s *state) starting(p *suspect, v view) bool {
-	return s.has(p, func(c *change) bool { return v.apps[c.App].Phase == Starting && v.apps[c.App].Role != Unneeded })
+	return !s.stuck(p, v) && s.has(p, func(c *change) bool { return v.apps[c.App].Phase == Starting && v.apps[c.App].Role != Unneeded })
 }
 
 // interrupted reports whether a push restarts something that sales need, which excuses all suspects.
 func (s *state) interrupted(v view) bool {
 	return slices.ContainsFunc(s.Changes, func(c *change) bool {
-		app := v.apps[c.App]
-		return app.Phase == Starting && app.Role == Needed && app.Interrupts && !s.suspectOf(c).moved
+		app, p := v.apps[c.App], s.suspectOf(c)
+		return app.Phase == Starting && app.Role == Needed && app.Interrupts && !p.moved && !s.stuck(p, v)
 	})
 }
 

@@ -98,6 +98,7 @@ func (t *timeline) mayReopen() bool {
 // view is all that the state machine knows of the site.
 type view struct {
 	times   blame.Times
+	now     time.Time
 	elapsed time.Duration // since the last step, with the site as open or closed as now
 	text    string        // of the verdict
 	apps    map[string]App
@@ -114,7 +115,7 @@ func (t *timeline) view(lastStep time.Time) view {
 	trade := t.last.Trade
 	lost := slices.ContainsFunc(t.last.Down, func(name string) bool { return !slices.Contains(t.tolerated, name) })
 	return view{
-		times: t.last.Times, elapsed: min(t.at.Sub(lastStep), t.at.Sub(t.since)), text: trade.Text,
+		times: t.last.Times, now: t.at, elapsed: min(t.at.Sub(lastStep), t.at.Sub(t.since)), text: trade.Text,
 		trades: trade.State.Trades(), open: t.open(), stopped: trade.State == wire.CannotTrade, proven: t.provenSince(t.since),
 		recovering: t.recovering(), handover: t.handover, mayReopen: t.mayReopen(),
 		impaired: lost || t.last.Disturbed || !blame.PointsAtRelease(trade.Cause),

@@ -32,8 +32,22 @@ type Trial struct {
 	Restored bool `json:"restored,omitempty"`
 	// Search is set from when the judge takes a change back until that is final, or another release comes.
 	Search *Search `json:"search,omitempty"`
+	// Serving are the published Services of the app or its pods that had ready pods when the trial began.
+	Serving []Service `json:"serving,omitempty"`
+	// StoppedTrade is set if the site of a backup had rolled Bad back because it closed the shop.
+	StoppedTrade bool `json:"stoppedTrade,omitempty"`
 
 	revision int64
+}
+
+// Service is a Service as it was before a release.
+type Service struct {
+	Namespace string            `json:"namespace"`
+	Name      string            `json:"name"`
+	Selector  map[string]string `json:"selector"`
+	// ByTemplate is set if Selector matched a workload's pod template, rather than labels that a controller adds.
+	ByTemplate bool `json:"byTemplate,omitempty"`
+	Foreign    bool `json:"foreign,omitempty"` // is no object of the app, and selects its pods
 }
 
 // Write stores the record if it is still as it was read. After an error, the caller has to read it again.
@@ -101,8 +115,8 @@ func (t *Trial) ReturnTo(good *wire.App) {
 }
 
 // Restore replaces the record with what a backup holds.
-func (t *Trial) Restore(good wire.App, bad, reason string) {
-	*t = Trial{Good: &good, Bad: bad, Reason: reason, Restored: true, revision: t.revision}
+func (t *Trial) Restore(good wire.App, bad, reason string, stoppedTrade bool) {
+	*t = Trial{Good: &good, Bad: bad, Reason: reason, StoppedTrade: stoppedTrade, Restored: true, revision: t.revision}
 }
 
 const KeyTrial = "trial/"

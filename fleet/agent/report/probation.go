@@ -3,13 +3,11 @@ package report
 import (
 	"fmt"
 	"maps"
-	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/health"
 	"github.com/atollhq/atoll/fleet/agent/message"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/blame"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
@@ -69,7 +67,9 @@ func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 		}
 		return st.Bundle == bundle && health.Serves(st)
 	}
-	failure := func(stage statustext.Rollback, now string) string {
+	facts := wire.AppFacts{Suspect: true}
+	failure := func(stage wire.Rollback, now string) string {
+		facts = wire.AppFacts{Rollback: stage, StoppedTrade: true}
 		return statustext.App{Rollback: stage, Reason: p.Failure, Now: now}.Format()
 	}
 	proof := fmt.Sprintf("%g s of trade", p.Proof.Seconds())
@@ -77,28 +77,28 @@ func (p Probation) qualify(st wire.AppStatus, absent bool) wire.AppStatus {
 	case p.Failure == "" && !absent && !health.Works(st.State):
 		return st
 	case p.Failure == "" && p.Unexplained:
-		st.State, st.Text = wire.StateProgressing, blame.Unexplained
+		st.State, st.Text = wire.StateProgressing, statustext.Unexplained
 	case p.Failure == "" && p.Returned:
-		st.State, st.Text = wire.StateProgressing, blame.PutBack+"; watched until its deadline, or until another push is found guilty"
-	case p.Failure == "" && strings.HasPrefix(st.Text, message.Deferred): // the proof begins only afterwards
-		st.State = wire.StateProgressing
+		st.State, st.Text = wire.StateProgressing, statustext.PutBack+"; watched until its deadline, or until another push is found guilty"
+	case p.Failure == "" && st.Facts.Deferring: // the proof begins only afterwards
+		st.State, facts = wire.StateProgressing, st.Facts
 	case p.Failure == "":
-		st.State, st.Text = wire.StateProgressing, blame.AwaitsProof+", which takes "+proof
+		st.State, st.Text = wire.StateProgressing, statustext.AwaitsProof+", which takes "+proof
 	case !p.RolledBack:
-		st.State, st.Text = wire.StateDegraded, failure(statustext.NotRolledBack, "")
+		st.State, st.Text = wire.StateDegraded, failure(wire.NotRolledBack, "")
 	case p.Tentative && p.Unexplained:
-		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, blame.Unexplained)
+		st.State, st.Text = wire.StateProgressing, failure(wire.RollingBack, statustext.Unexplained)
 	case p.Tentative && p.Unproven:
-		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "the site has reopened, and puts the suspects back one at a time, each after "+proof)
+		st.State, st.Text = wire.StateProgressing, failure(wire.RollingBack, "the site has reopened, and puts the suspects back one at a time, each after "+proof)
 	case p.Tentative:
-		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "the site tests whether that helps, which takes "+proof)
+		st.State, st.Text = wire.StateProgressing, failure(wire.RollingBack, "the site tests whether that helps, which takes "+proof)
 	case runs(p.Before): // the worker's text lists what was kept
-		st.State, st.Text = wire.StateRolledBack, message.Join(failure(statustext.RolledBack, ""), st.Text)
+		st.State, st.Text = wire.StateRolledBack, message.Join(failure(wire.RolledBackFully, ""), st.Text)
 	case st.State == wire.StateDegraded, st.State == wire.StateFailed:
-		st.State, st.Text = wire.StateDegraded, failure(statustext.RolledBack, st.Text)
+		st.State, st.Text = wire.StateDegraded, failure(wire.RolledBackFully, st.Text)
 	default:
-		st.State, st.Text = wire.StateProgressing, failure(statustext.RollingBack, "")
+		st.State, st.Text = wire.StateProgressing, failure(wire.RollingBack, "")
 	}
-	st.Wanted, st.Text = p.Wanted, wire.OneLine(st.Text)
+	st.Wanted, st.Text, st.Facts = p.Wanted, wire.OneLine(st.Text), facts
 	return st
 }

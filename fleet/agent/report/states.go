@@ -90,7 +90,7 @@ func (s *States) visible() map[string]wire.AppStatus {
 		apps = withoutKept(apps)
 	}
 	if s.review == nil || len(s.review.Waits) == 0 {
-		return withWarnings(apps, s.warnings)
+		return forHub(apps, s.warnings)
 	}
 	apps = maps.Clone(apps)
 	for name, wait := range s.review.Waits {
@@ -99,7 +99,7 @@ func (s *States) visible() map[string]wire.AppStatus {
 		}
 		apps[name] = wait
 	}
-	return withWarnings(apps, s.warnings)
+	return forHub(apps, s.warnings)
 }
 
 // Running lists the worker's states by name, without those of removed apps.
@@ -241,13 +241,13 @@ func (s *States) SetTentative(app string, tentative bool) {
 	}
 }
 
-func withWarnings(apps map[string]wire.AppStatus, warnings map[string]string) map[string]wire.AppStatus {
-	if len(warnings) == 0 {
-		return apps
-	}
+// forHub adds the warnings, and marks the facts as complete.
+func forHub(apps map[string]wire.AppStatus, warnings map[string]string) map[string]wire.AppStatus {
 	apps = maps.Clone(apps)
 	for name, app := range apps {
-		apps[name] = app.WithWarning(warnings[name])
+		app = app.WithWarning(warnings[name])
+		app.Facts.Stated = app.Text != ""
+		apps[name] = app
 	}
 	return apps
 }
@@ -257,6 +257,7 @@ func withRunning(wait, running wire.AppStatus) wire.AppStatus {
 	wait.Bundle, wait.Objects, wait.Wait.Running = running.Bundle, running.Objects, running.State
 	if !health.Works(running.State) {
 		wait.Text = wire.OneLine(statustext.Meanwhile(wait.Text, running))
+		wait.Facts.Rollback, wait.Facts.StoppedTrade = running.Facts.Rollback, running.Facts.StoppedTrade
 	}
 	return wait
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
@@ -17,6 +18,9 @@ type AppReleases struct {
 
 	Work records.Work `json:"work,omitzero"`
 }
+
+// StoppedTrade reports whether the rollback was for closing the shop. Backups have stored that in Reason since 0.4.
+func (a AppReleases) StoppedTrade() bool { return statustext.App{Reason: a.Reason}.StoppedTrade() }
 
 // Release names a bundle, which the hub has. Its secrets are in the clear, as are the archive's Secrets.
 type Release struct {

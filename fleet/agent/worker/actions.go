@@ -14,10 +14,10 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/cluster"
 	"github.com/atollhq/atoll/fleet/agent/health"
 	"github.com/atollhq/atoll/fleet/agent/message"
+	"github.com/atollhq/atoll/fleet/agent/probation"
 	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/agent/releases"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/internal/takeover"
 	"github.com/atollhq/atoll/fleet/secrets"
 )
@@ -224,12 +224,13 @@ func (w *Worker) preHooks(ctx context.Context, r *hookRun, rel *releases.Release
 		return nil
 	}
 	// The pre hooks may have used much of the trial's time. The deadline restarts, so that the objects get all of it.
-	s.triedAt, s.trial.Since = time.Now(), time.Now().UTC()
+	s.clock.TriedAt, s.trial.Since = time.Now(), time.Now().UTC()
 	return s.trial.Write(ctx, w.cfg.KV, r.app, w.epoch)
 }
 
 // finishHooks runs the post hooks of the applied release, and adds their state to the app's. They start once the app is
-// healthy, or after a third of its deadline: some charts become healthy only through their hook.
+// healthy. Some charts become healthy only through their hook, so they also start once pods are stuck without them, or
+// after a third of the deadline.
 func (w *Worker) finishHooks(ctx context.Context, v health.Verdict, s *appState) (health.Verdict, error) {
 	r := s.run
 	if r == nil {
@@ -237,12 +238,13 @@ func (w *Worker) finishHooks(ctx context.Context, v health.Verdict, s *appState)
 	}
 	if r.Phase == records.PhasePost {
 		begun := r.Running != nil || r.Next > 0 || r.Failure != "" || len(wire.HooksAt(r.hooks, r.Event())) == 0
-		if !begun && v.State != wire.StateHealthy && time.Since(s.at)-s.pulled < health.Deadline(s.progress)/3 {
+		if !begun && v.State != wire.StateHealthy && !w.needsHook(s) && s.clock.SinceApply(time.Now()) < health.Deadline(s.progress)/3 {
+			w.noteHook(ctx, nil, s)
 			return v, nil
 		}
 		err := w.runPhase(ctx, r, s)
 		if hook, ok := errors.AsType[*hookError](err); ok {
-			s.startup.interrupts = true
+			w.noteHook(ctx, r.Running, s)
 			state := wire.StateProgressing
 			if hook.failed {
 				state = wire.StateDegraded
@@ -298,18 +300,16 @@ func (w *Worker) dropStaleJobs(ctx context.Context, r *hookRun) error {
 
 // stoppedByHook returns the status of an app whose pre hook is running or has failed.
 func (w *Worker) stoppedByHook(ctx context.Context, a wire.App, err error, hook *hookError, s *appState, st wire.AppStatus) (wire.AppStatus, time.Duration, error) {
-	key := a.Key()
-	switch {
-	case hook.failed && s.trial.Trying == key && !s.holds():
-		err := w.goBack(ctx, a, key, message.Shorten(err), s, &st)
-		return st, 0, err
-	case hook.failed:
+	if hook.failed {
+		if back, failure := w.submit(ctx, a, probation.HookFailed, message.Shorten(err), s, &st); back || failure != nil {
+			return st, 0, failure
+		}
 		return st, 0, err
 	}
-	s.startup.interrupts = true
+	s.startup.hook = &health.Start{Data: true, Interrupts: true}
 	st.State, st.Text = wire.StateProgressing, message.Shorten(err)
-	if s.trial.Bad == key {
-		st.Text = statustext.App{Rollback: statustext.RollingBack, Reason: s.trial.Reason, Now: st.Text}.Format()
+	if s.trial.Bad == a.Key() {
+		s.showRollback(&st, wire.StateProgressing, st.Text)
 	}
 	return st, w.cfg.Pace.Health, nil
 }

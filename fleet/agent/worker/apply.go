@@ -183,7 +183,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 		}
 	}
 	if s.done != key {
-		s.pulled, s.pullsAt = 0, time.Time{}
+		s.clock.ForgetWaits()
 	}
 	if s.done != key || len(did.Changed) > 0 {
 		deleted := len(p.delete)
@@ -191,7 +191,7 @@ func (w *Worker) applyObjects(ctx context.Context, in *releases.Input, rel *rele
 			deleted = 0
 		}
 		w.log.Info("app applied", "app", a.Name, "objects", len(now), "changed", len(did.Changed), "deleted", deleted)
-		s.at = time.Now()
+		s.clock.AppliedAt = time.Now()
 	}
 	s.alone, s.remarks, s.guards = did.Alone, append(remarks, did.Remarks...), b.Guards
 	if s.isGuard && old.Want != key {

@@ -78,7 +78,7 @@ func (w *Worker) whileWaiting(ctx context.Context, want *wire.Desired, a wire.Ap
 		return st, 0, err
 	}
 	st.Bundle, st.Objects = good.Bundle, len(s.objects)
-	v := w.judge(ctx, key, s)
+	v := w.assess(ctx, key, s)
 	if starts {
 		if v, err = w.finishHooks(ctx, v, s); err != nil {
 			return st, 0, err

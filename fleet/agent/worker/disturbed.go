@@ -26,7 +26,7 @@ func (w *Worker) noteDisturbance(s *appState) {
 		s.meter.Pause()
 	}
 	if s.said != wire.StateDegraded {
-		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
+		s.clock.Restart(time.Now())
 	}
 }
 
@@ -36,11 +36,4 @@ func (s *appState) excuse(v health.Verdict) health.Verdict {
 		return v
 	}
 	return health.Verdict{State: wire.StateProgressing, Text: message.Join(v.Text, "not judged during "+s.disturbance)}
-}
-
-// failsOver reports whether the loss or return of a node explains unready pods of a release that has been healthy. The
-// release may itself keep bringing nodes down, so the excuse ends some minutes after the release's deadline.
-func failsOver(released, transition, now time.Time, deadline time.Duration) bool {
-	const failover, longest = 3 * time.Minute, 10 * time.Minute
-	return transition.After(released) && now.Sub(transition) < failover && now.Sub(released) < deadline+longest
 }

@@ -22,14 +22,7 @@ type appFacts struct {
 	key        string // of the release that was active then; empty for a removal
 	phase      probation.Phase
 	interrupts bool
-}
-
-// startup is how far the pods and hooks of the applied release have come.
-type startup struct {
-	done       bool // all have been healthy once
-	stalled    bool // waiting longer is pointless, as when the pods are refused
-	crashed    bool // a release that has run here before no longer starts
-	interrupts bool // see probation.App
+	starts     []health.Start // of an app that is Starting
 }
 
 // Facts tells the judge about an app's active release, or its removal, from memory. A release that the worker has not
@@ -43,7 +36,7 @@ func (w *Worker) Facts(app string, removal bool) probation.App {
 	switch last, known := w.facts[app]; {
 	case removal != (key == ""): // the judge asks about a change that is not active yet
 	case known && last.key == key:
-		facts.Phase, facts.Interrupts = last.phase, last.interrupts
+		facts.Phase, facts.Interrupts, facts.Starts = last.phase, last.interrupts, w.withAwaited(last.starts)
 	case removal && w.apps[app] == nil && w.hasBegun():
 		facts.Phase = probation.Started
 	}
@@ -107,9 +100,15 @@ func (w *Worker) publishFacts(ctx context.Context, app, key string, s *appState)
 	if s.teardown.waits != "" && (key == "" || phase == probation.Started) {
 		phase = probation.Blocked
 	}
+	facts := appFacts{key: key, phase: phase, interrupts: phase == probation.Starting && key == ""}
+	if phase == probation.Starting && key != "" {
+		facts.starts = s.startup.all()
+		facts.interrupts = slices.ContainsFunc(facts.starts, func(s health.Start) bool { return s.Interrupts })
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.facts[app] = appFacts{key, phase, phase == probation.Starting && (key == "" || s.startup.interrupts)}
+	w.awaited.Note(w.facts[app].starts, time.Now()) // they may have been on their way until now
+	w.facts[app] = facts
 }
 
 func (s *appState) phase(key string, st wire.AppStatus, absent bool) probation.Phase {
@@ -130,23 +129,6 @@ func (s *appState) phase(key string, st wire.AppStatus, absent bool) probation.P
 		return probation.Blocked
 	}
 	return probation.Starting
-}
-
-// noteStartup records how far the applied release has started. starting lists the objects that are not healthy yet,
-// including the workloads of other apps that the release has restarted.
-func (w *Worker) noteStartup(ctx context.Context, site *cluster.Cluster, starting []cluster.Ref, refused bool, s *appState) {
-	up := &s.startup
-	hooks := s.run != nil && len(wire.HooksAt(s.run.hooks, s.run.Event())) > 0
-	up.done = up.done || (len(starting) == 0 && !hooks)
-	up.stalled = refused || (s.spared && time.Since(s.at) > health.Deadline(s.progress))
-	if up.done || w.Verdict == nil {
-		return
-	}
-	up.stalled = up.stalled || w.onlyFinalizersLeft(ctx, starting)
-	up.interrupts = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Interrupts(ctx, site, r) })
-	if (s.placement.undoes != nil || s.putBack()) && !up.crashed {
-		up.crashed = slices.ContainsFunc(starting, func(r cluster.Ref) bool { return health.Crashes(ctx, w.c, r) })
-	}
 }
 
 // readChecks reads the trade checks from the SiteSettings. If that fails, the last ones stay.

@@ -25,9 +25,6 @@ const (
 	asRollback // for good
 )
 
-// holds reports whether the active release stays even if it fails.
-func (s *appState) holds() bool { return s.progress.Hold || s.placement.reason == asUndo }
-
 // restores reports whether the release with this key is applied in place of a later one that must go.
 func (s *appState) restores(key string) bool {
 	ownRollback := s.trial != nil && s.trial.Bad != "" && records.KeyOf(s.trial.Good) == key && s.placement.key == s.trial.Bad

@@ -5,17 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/agent/cluster"
 	"github.com/atollhq/atoll/fleet/agent/health"
 	"github.com/atollhq/atoll/fleet/agent/message"
 	"github.com/atollhq/atoll/fleet/agent/pace"
+	"github.com/atollhq/atoll/fleet/agent/probation"
 	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/agent/releases"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // look reconciles one app, reports its status, and schedules its next reconcile.
@@ -61,7 +60,7 @@ func (w *Worker) look(ctx context.Context, name string) {
 	w.states.SetWarning(name, w.checkWarnings(ctx, name, s))
 	was, _ := w.states.Of(name)
 	if err != nil {
-		status.State, status.Text = wire.StateFailed, message.Shorten(err)
+		status.State, status.Text, status.Facts = wire.StateFailed, message.Shorten(err), wire.AppFacts{}
 		if was.Text != status.Text {
 			w.log.Warn("app not applied", "app", name, "err", err)
 		}
@@ -123,23 +122,26 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		return w.stoppedByHook(ctx, a, err, hook, s, st)
 	}
 	blocked := s.blockage.Tolerates(err, run.Key(), health.Deadline(s.progress), time.Now())
+	if err != nil && ctx.Err() == nil {
+		if rejected, failure := w.submit(ctx, a, probation.NotApplied, message.Shorten(err), s, &st); rejected || failure != nil {
+			return st, 0, failure
+		}
+	}
 	switch {
-	case err != nil && !back && s.trial.Trying == key && !s.holds() && s.spent(health.Deadline(s.progress)) > health.Deadline(s.progress) && ctx.Err() == nil:
-		return st, 0, w.goBack(ctx, a, key, message.Shorten(err), s, &st)
 	case blocked:
 		st.State, st.Text = wire.StateProgressing, message.Shorten(err)
 		if back {
-			st.Text = statustext.App{Rollback: statustext.RollingBack, Reason: s.trial.Reason, Now: st.Text}.Format()
+			s.showRollback(&st, wire.StateProgressing, st.Text)
 		}
 		return st, w.cfg.Pace.Health, nil
 	case err != nil:
 		return st, 0, err
 	}
 	st.Bundle, st.Objects = run.Bundle, len(s.objects)
-	if err := w.settle(ctx, a.Name, key, s); err != nil {
+	if _, err := w.submit(ctx, a, probation.Applied, "", s, &st); err != nil {
 		return st, 0, err
 	}
-	v, err := w.finishHooks(ctx, w.judge(ctx, key, s), s)
+	v, err := w.finishHooks(ctx, w.assess(ctx, key, s), s)
 	if err == nil && !back {
 		err = w.endRestore(ctx, a.Name, s)
 	}
@@ -147,7 +149,7 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		return st, 0, err
 	}
 	v.Text = s.succession.explain(v.Text)
-	if s.held && !back && strings.Contains(v.Text, "no node takes its pods") { // what the guard keeps may be in the way
+	if s.held && !back && s.startup.meets(health.Unschedulable) { // what the guard keeps may be in the way
 		v.Text = message.Join(v.Text, "the old objects still run, because the release "+s.note)
 	}
 	st.State, st.Text = v.State, v.Text
@@ -156,12 +158,16 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	}
 	switch {
 	case back:
-		st.State, st.Text = rolledBack(v, s.trial.Reason)
+		problem := ""
+		if v.State == wire.StateDegraded {
+			problem = v.Text
+		}
+		s.showRollback(&st, v.State, problem)
 		st.Text = withKept(st.Text, message.Join(append([]string{s.note}, s.remarks...)...))
 	case s.held && v.State == wire.StateHealthy:
 		st.State, st.Text = wire.StateHeld, s.note
 	case v.State == wire.StateHealthy:
-		st.Text = s.remark()
+		st.Text, st.Facts.Deferring = s.remark(), s.teardown.waits != ""
 	case v.State == wire.StateDegraded && s.placement.reason == asUndo && s.trial.Trying == key:
 		st.Text = message.Join(st.Text, undoStands)
 	}
@@ -173,17 +179,20 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 	switch {
 	case back:
 	case v.State == wire.StateHealthy:
-		err = w.passed(ctx, a, key, s)
+		_, err = w.submit(ctx, a, probation.Healthy, "", s, &st)
 		if len(s.inUse)+len(s.succession.routes) > 0 { // a full apply prunes
 			s.verified = time.Time{}
 			w.queue.Add(a.Name)
 		}
-	case v.State == wire.StateDegraded && (s.trial.Trying == key || s.trial.Watched(key)) && !s.holds():
-		return st, 0, w.goBack(ctx, a, key, v.Text, s, &st)
+	case v.State == wire.StateDegraded:
+		if rejected, err := w.submit(ctx, a, probation.Unhealthy, v.Text, s, &st); rejected || err != nil {
+			return st, 0, err
+		}
 	}
 	again = w.cfg.Pace.Probe
 	if v.State != wire.StateHealthy {
 		w.replaceStuckPods(ctx, a.Name, s)
+		w.endBackoffs(ctx, a.Name, s)
 		again = w.cfg.Pace.Health
 	}
 	switch {
@@ -193,62 +202,45 @@ func (w *Worker) reconcile(ctx context.Context, want *wire.Desired, a wire.App, 
 		// worker. So the app is polled.
 		again, err = w.cfg.Pace.Health, w.noteStandIn(ctx, a.Name, v, s)
 	case v.State == wire.StateHealthy:
-		again, err = w.judgeMetrics(ctx, run, back, s, &st)
+		again, err = w.measure(ctx, run, back, s, &st)
 	}
 	return st, again, err
 }
 
-// judge assesses the health of the applied release. key is that of the wanted release.
-func (w *Worker) judge(ctx context.Context, key string, s *appState) health.Verdict {
-	most := health.Deadline(s.progress)
-	c := s.c.Cached()
-	f := health.Check(ctx, c, s.objects, s.rules, most)
+// assess returns the health of the applied release. key is that of the wanted release.
+func (w *Worker) assess(ctx context.Context, key string, s *appState) health.Verdict {
+	t, c := s.trialOf(key), s.c.Cached()
+	f := health.Check(ctx, c, s.objects, s.rules, t.Deadline)
 	scaled := health.ScaledToZero(ctx, c, s.objects, s.sources)
 	s.scaledDown.Store(len(scaled) > 0)
 	// A workload that is scaled to zero makes others fail, so it is named first.
 	f.Objects = append(scaled, f.Objects...)
-	if s.trial.Trying == key || s.trial.Watched(key) {
+	if t.Undecided() {
 		readers, rolled := w.readersHealth(ctx, s)
 		f.Objects, f.Starting = append(f.Objects, readers...), append(f.Starting, rolled...)
 	}
-	w.noteStartup(ctx, c.Site(), f.Starting, f.Refused, s)
-	s.waitForImages(f.Pulls, time.Now())
+	w.noteStartup(ctx, c.Site(), f.Starting, s)
+	if t.Undecided() && s.startup.done && len(f.Starting) == 0 && !s.spared {
+		// A Service without pods may have no address either, and the cause goes first.
+		f.Objects = slices.Insert(f.Objects, 0, w.servicesHealth(ctx, s))
+	} else {
+		s.startup.cutOffAt = time.Time{}
+	}
+	now := time.Now()
+	s.clock.NoteWaits(f.Pulls, s.progress.Deadline == 0 && len(f.Starting) > 0 && w.recovers(), now)
 	// While an upgrade or a migration waits for a window, the clocks restart, so that the app has its whole deadline afterwards.
 	if s.postponed = health.Postponed(ctx, s.c, s.objects); s.postponed {
-		s.at, s.triedAt, s.pulled = time.Now(), time.Now(), 0
+		s.clock.Restart(now)
 	}
-	late := s.late(key)
-	if s.trial.Watched(key) && w.NodeTransition != nil && failsOver(s.trial.Since, w.NodeTransition(), time.Now(), most) {
-		late = func(time.Duration) bool { return false }
+	var transition time.Time
+	if w.NodeTransition != nil {
+		transition = w.NodeTransition()
 	}
-	v := s.excuse(f.Verdict(most, late))
-	if trying := s.trial.Trying == key; trying || s.trial.Watched(key) {
-		v = s.steady(v, time.Now(), trying, w.cfg.Pace.Steady)
+	v := s.excuse(f.Verdict(t.Deadline, func(limit time.Duration) bool { return !s.spared && t.Late(limit, transition, now) }))
+	if t.Undecided() {
+		v = t.Steady(v, s.runs(), w.cfg.Pace.Steady, now)
 	}
 	return v
-}
-
-// goBack records that the wanted release has failed. The next reconcile, which the caller schedules at once, applies
-// the good release.
-func (w *Worker) goBack(ctx context.Context, a wire.App, key, reason string, s *appState, st *wire.AppStatus) error {
-	w.keepLog(ctx, a, s)
-	if err := w.failed(ctx, a, key, reason, s.trial); err != nil {
-		return err
-	}
-	st.State = wire.StateProgressing
-	st.Text = statustext.App{Rollback: statustext.RollingBack, Reason: s.trial.Reason}.Format()
-	return nil
-}
-
-// rolledBack returns the state and text of an app that was rolled back. v is the health of the good release.
-func rolledBack(v health.Verdict, reason string) (wire.State, string) {
-	switch v.State {
-	case wire.StateHealthy:
-		return wire.StateRolledBack, statustext.App{Rollback: statustext.RolledBack, Reason: reason}.Format()
-	case wire.StateDegraded:
-		return wire.StateDegraded, statustext.App{Rollback: statustext.RolledBack, Reason: reason, Now: v.Text}.Format()
-	}
-	return wire.StateProgressing, statustext.App{Rollback: statustext.RollingBack, Reason: reason}.Format()
 }
 
 // bring applies the release run: in full if it is new or due for verification, else only the objects that have drifted.
@@ -301,7 +293,7 @@ func (w *Worker) bring(ctx context.Context, want *wire.Desired, a, run wire.App,
 			return "", err
 		}
 		if s.tried != key {
-			s.tried, s.triedAt, s.wellAt = key, time.Now(), time.Time{}
+			s.tried, s.clock.TriedAt, s.clock.WellAt = key, time.Now(), time.Time{}
 		}
 	}
 	// A new app is reported as pending. An app that an earlier leader has applied is not fresh, and gets no status

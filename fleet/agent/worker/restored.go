@@ -34,7 +34,7 @@ func (w *Worker) startRestored(ctx context.Context, want *wire.Desired, a wire.A
 	}
 	var v health.Verdict
 	if err == nil {
-		v, err = w.finishHooks(ctx, w.judge(ctx, good.Key(), s), s)
+		v, err = w.finishHooks(ctx, w.assess(ctx, good.Key(), s), s)
 	}
 	hook, byHook := errors.AsType[*hookError](err)
 	switch {

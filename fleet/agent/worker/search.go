@@ -194,7 +194,7 @@ func (w *Worker) noteOutage(key string, s *appState) {
 	if !s.spared {
 		return
 	}
-	s.triedAt, s.pulled = time.Now(), 0
+	s.clock.Extend(time.Now())
 	if s.meter != nil {
 		s.meter.Pause()
 	}

@@ -62,7 +62,7 @@ func (w *Worker) checkWarnings(ctx context.Context, app string, s *appState) str
 func (s *appState) remark() string {
 	note := message.Join(append([]string{s.note}, s.remarks...)...)
 	if t := &s.teardown; t.waits != "" {
-		note = message.Join(message.Deferred+listRefs(t.last.deferred), t.waits, note)
+		note = message.Join("not deleted yet: "+listRefs(t.last.deferred), t.waits, note)
 	}
 	if len(s.alone) == 0 {
 		return note
@@ -106,7 +106,7 @@ func (w *Worker) stopped(want *wire.Desired, name string, s *appState) bool {
 	if why == "" {
 		// The order has ended. The app is applied again, and has its whole deadline to start.
 		if s.wasStopped {
-			s.wasStopped, s.done, s.tried, s.wellAt = false, "", "", time.Time{}
+			s.wasStopped, s.done, s.tried, s.clock.WellAt = false, "", "", time.Time{}
 		}
 		return false
 	}

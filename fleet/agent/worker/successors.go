@@ -102,7 +102,7 @@ func (w *Worker) routesTo(ctx context.Context, deployments []*unstructured.Unstr
 			return slices.ContainsFunc(deployments, func(d *unstructured.Unstructured) bool { return selects(route, d) })
 		}
 		return slices.ContainsFunc(found, func(r cluster.Ref) bool {
-			return r.Kind == "Service" && r.Namespace == route.GetNamespace() && hasName(route.Object["spec"], r.Name)
+			return r.Kind == "Service" && r.Namespace == route.GetNamespace() && health.LeadsTo(route, r.Name)
 		})
 	}
 	for _, kind := range []string{"/Service", "networking.k8s.io/Ingress", "gateway.networking.k8s.io/HTTPRoute", "gateway.networking.k8s.io/GRPCRoute"} {
@@ -127,21 +127,6 @@ func selects(service, deployment *unstructured.Unstructured) bool {
 	pods, _, _ := unstructured.NestedStringMap(deployment.Object, "spec", "template", "metadata", "labels")
 	sameNamespace := service.GetNamespace() == deployment.GetNamespace()
 	return sameNamespace && len(selector) > 0 && labels.SelectorFromSet(selector).Matches(labels.Set(pods))
-}
-
-// hasName reports whether some field `name` in a tree has that value, as the backends of all kinds of routes do.
-func hasName(tree any, name string) bool {
-	switch tree := tree.(type) {
-	case wire.Manifest:
-		for key, child := range tree {
-			if (key == "name" && child == name) || hasName(child, name) {
-				return true
-			}
-		}
-	case []any:
-		return slices.ContainsFunc(tree, func(child any) bool { return hasName(child, name) })
-	}
-	return false
 }
 
 func (p succession) holds(o *unstructured.Unstructured) bool {

@@ -1,13 +1,11 @@
-// Package worker reconciles each app with its active release: hooks, pruning, drift repair, trial and rollback.
+// Package worker reconciles each app with its active release: hooks, pruning and drift repair.
 //
 // A release of an app is identified by its key, wire.App.Key, which covers the bundle and the values. The wanted
-// release is the one that the site has activated. The good release is the last one that was healthy here. When the
-// wanted release differs from the good one, it is on trial, and if it is not healthy by its deadline the worker applies
-// the good one again. A release that passes is watched for the rest of the deadline, and can still be rolled back. See
-// records.Trial.
+// release is the one that the site has activated. The good release is the last one that was healthy here.
 //
-// Apart from that, the judge in package probation suspects recent changes when the shop stops trading. It searches for
-// the cause by taking changes back and putting them back; search.go has the worker's side of that.
+// Package probation decides what is rolled back. The worker submits each finding about the wanted release to that
+// release's trial (trial.go), and applies the good release once the wanted one is rejected. It also publishes facts for
+// the judge of the site's verdict (facts.go), which takes changes back and puts them back (search.go).
 package worker
 
 import (
@@ -31,6 +29,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/health"
 	"github.com/atollhq/atoll/fleet/agent/metrics"
 	"github.com/atollhq/atoll/fleet/agent/pace"
+	"github.com/atollhq/atoll/fleet/agent/probation"
 	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/agent/releases"
 	"github.com/atollhq/atoll/fleet/agent/report"
@@ -87,13 +86,14 @@ type Worker struct {
 	apps  map[string]*appState
 	facts map[string]appFacts
 	roles roles
+	// awaited covers the starts of all facts.
+	awaited probation.Awaited
 }
 
 // appState is what the worker remembers of an app between two reconciles. The queue never runs two reconciles of one
 // app at once, so most fields need no lock. mu guards those that watches and other apps' reconciles use.
 type appState struct {
-	done      string    // key of the release that is applied in full
-	at        time.Time // when that apply last changed something
+	done      string // key of the release that is applied in full
 	verified  time.Time
 	objects   []cluster.Ref
 	sources   map[cluster.Ref]*unstructured.Unstructured // as applied, for drift repair
@@ -107,11 +107,8 @@ type appState struct {
 	progress  wire.Progress
 	trial     *records.Trial // nil until it was read
 	tried     string         // key of the release whose trial this server has begun to time
-	triedAt   time.Time
-	wellAt    time.Time     // since when the release on trial or watched has been healthy without a break
-	pulled    time.Duration // time that the applied release's pods have waited for images
-	pullsAt   time.Time     // when pods were last seen waiting for images; zero if none waits
-	postponed bool          // the app's ClusterVersion waits for a window or a hold
+	clock     probation.Clock
+	postponed bool // the app's ClusterVersion waits for a window or a hold
 
 	guards   wire.Guards // of the release that is applied
 	remarks  []string    // where the site had to depart from that release

@@ -61,8 +61,7 @@ func (r *MetricRule) check() error {
 }
 
 // MetricsVerdict sums up an app's metric rules at a site. The zero value is an app without any, or one that is unhealthy
-// for another reason. Like a warning, the verdict is part of AppStatus.Text, which every hub stores, hashes and shows.
-// It is the text's prefix, so that shortening never removes it.
+// for another reason. The values are the words that begin AppStatus.Text.
 type MetricsVerdict string
 
 // The verdicts, the worst last.
@@ -84,14 +83,12 @@ func (v MetricsVerdict) Compare(o MetricsVerdict) int {
 // WithMetrics returns the status with a verdict and its figures before its text.
 func (a AppStatus) WithMetrics(v MetricsVerdict, figures string) AppStatus {
 	a.Text = strings.TrimSuffix(string(v)+": "+figures+"; "+a.Text, "; ")
+	a.Facts.Metrics = v
 	return a
 }
 
 // Metrics returns the verdict that WithMetrics has added.
-func (a AppStatus) Metrics() MetricsVerdict {
-	prefix, _, _ := strings.Cut(a.Text, ": ")
-	if i := slices.Index(metricsVerdicts, MetricsVerdict(prefix)); i >= 0 {
-		return metricsVerdicts[i]
-	}
-	return ""
-}
+func (a AppStatus) Metrics() MetricsVerdict { return a.Facts.Metrics }
+
+// Known reports whether v is one of the verdicts.
+func (v MetricsVerdict) Known() bool { return slices.Contains(metricsVerdicts, v) }

@@ -44,6 +44,8 @@ type AppStatus struct {
 	Since   time.Time `json:"since"`
 	// Wait is set while Wanted is not activated. An app whose removal waits has an empty Wanted.
 	Wait Wait `json:"wait,omitzero"`
+	// Facts change only together with Text, so StatesHash leaves them out.
+	Facts AppFacts `json:"facts,omitzero"`
 }
 
 // Report is what changed on a site.
@@ -136,6 +138,7 @@ func (r *Report) Check() error {
 			return fmt.Errorf("report: app %s: %w", a.Name, err)
 		}
 		a.Text = OneLine(a.Text)
+		a.Facts.trim()
 	}
 	r.HostUpdate.trim()
 	r.Uplink.trim()

@@ -2,42 +2,35 @@ package wire
 
 import "strings"
 
-// A warning says that a part of an app does not work although its release is good, so it changes no State. It is the
-// end of AppStatus.Text rather than a field: hubs of every version store, hash and show the text.
-const warningMark = "warning: "
+// WarningMark precedes the warning at the end of AppStatus.Text.
+const WarningMark = "warning: "
 
-// WithWarning returns the status with a warning at the end of its text. A long text gives up half of its room.
+// WithWarning returns the status with a warning, which also ends its text. A long text gives up half of its room.
 func (a AppStatus) WithWarning(warning string) AppStatus {
 	if warning == "" {
 		return a
 	}
-	warning = warningMark + warning
+	mark := WarningMark
 	if a.Text != "" {
-		warning = "; " + warning
+		mark = "; " + mark
 	}
-	if text, room := []rune(a.Text), max(MaxText-len([]rune(warning)), MaxText/2); len(text) > room {
+	if text, room := []rune(a.Text), max(MaxText-len([]rune(mark+warning)), MaxText/2); len(text) > room {
 		a.Text = string(text[:room-len("...")]) + "..."
 	}
-	a.Text = OneLine(a.Text + warning)
+	before := OneLine(a.Text+mark) + " "
+	a.Text = OneLine(before + warning)
+	a.Facts.Warning = strings.TrimPrefix(a.Text, before)
 	return a
 }
 
 // Warning returns the app's warning, or "".
-func (a AppStatus) Warning() string {
-	_, warning := a.cutWarning()
-	return warning
-}
+func (a AppStatus) Warning() string { return a.Facts.Warning }
 
 // WithoutWarning returns the status with only the text that explains its State.
 func (a AppStatus) WithoutWarning() AppStatus {
-	a.Text, _ = a.cutWarning()
-	return a
-}
-
-func (a AppStatus) cutWarning() (text, warning string) {
-	if warning, ok := strings.CutPrefix(a.Text, warningMark); ok {
-		return "", warning
+	if text, ends := strings.CutSuffix(a.Text, a.Facts.Warning); ends && a.Facts.Warning != "" {
+		a.Text = strings.TrimSuffix(strings.TrimSuffix(text, WarningMark), "; ")
 	}
-	text, warning, _ = strings.Cut(a.Text, "; "+warningMark)
-	return text, warning
+	a.Facts.Warning = ""
+	return a
 }

@@ -208,7 +208,7 @@ func appendApps(found []Finding, apps []FailingApp) []Finding {
 		verb, text := " is failing", a.Text
 		if a.State == wire.StateRolledBack {
 			status := statustext.Parse(text)
-			status.Rollback = statustext.NoRollback // the verb says so
+			status.Rollback = wire.NoRollback // the verb says so
 			verb, text = " was rolled back", status.Format()
 		}
 		found = append(found, Finding{

@@ -9,6 +9,7 @@ import (
 	"unique"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // reportedApp is a wire.AppStatus in 16 bytes. Apart from the time, most sites report the same of an app.
@@ -17,7 +18,9 @@ type reportedApp struct {
 	since  int64
 }
 
+// compact is the way of every status into the hub: from a report, from a row, or from another replica.
 func compact(a wire.AppStatus) reportedApp {
+	a = statustext.WithFacts(a)
 	since := a.Since.Unix()
 	a.Since, a.Wait.Until = time.Time{}, a.Wait.Until.UTC()
 	return reportedApp{unique.Make(a), since}
@@ -95,6 +98,13 @@ func (all reportedApps) remove(name string) reportedApps {
 
 const appColumns = `app, bundle, wanted, state, objects, since, note, wait`
 
+// waitColumn is the JSON of the column wait. The facts are in it, because a new column would keep 0.6 from opening the
+// database.
+type waitColumn struct {
+	wire.Wait
+	Facts wire.AppFacts `json:"facts,omitzero"`
+}
+
 func scanApp(row scanner) (a wire.AppStatus, err error) {
 	var bundle, wanted []byte
 	var state, since int64
@@ -103,10 +113,15 @@ func scanApp(row scanner) (a wire.AppStatus, err error) {
 		return a, err
 	}
 	a.Bundle, a.Wanted, a.State, a.Since = digestOf(bundle), digestOf(wanted), stateOf(int(state)), time.Unix(since, 0).UTC()
-	if wait != "" && a.State != wire.StateHealthy { // an older replica updates the row and leaves this column as it is
-		if err := json.Unmarshal([]byte(wait), &a.Wait); err != nil {
-			return a, fmt.Errorf("app %s: its row is damaged: %w", a.Name, err)
-		}
+	if wait == "" {
+		return a, nil
+	}
+	var column waitColumn
+	if err := json.Unmarshal([]byte(wait), &column); err != nil {
+		return a, fmt.Errorf("app %s: its row is damaged: %w", a.Name, err)
+	}
+	if a.Facts = column.Facts; a.State != wire.StateHealthy { // a replica of 0.1 has left this column as it was
+		a.Wait = column.Wait
 	}
 	return a, nil
 }
@@ -139,8 +154,12 @@ func (t *tx) saveApps(site int64, before, after reportedApps) {
 	}
 	for _, a := range changed {
 		var wait []byte
-		if a.Wait != (wire.Wait{}) {
-			wait, _ = json.Marshal(a.Wait) // after has bounded the time, and nothing else can fail
+		column := waitColumn{Wait: a.Wait}
+		if a.Facts.Stated { // others are read from the text again
+			column.Facts = a.Facts
+		}
+		if column != (waitColumn{}) {
+			wait, _ = json.Marshal(column) // after has bounded the time, and nothing else can fail
 		}
 		t.queue(upsertApp, site, a.Name, digestBytes(a.Bundle), digestBytes(a.Wanted),
 			int64(slices.Index(stateNumbers, a.State)), int64(a.Objects), a.Since.Unix(), a.Text, string(wait))

@@ -11,7 +11,6 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // Seat is a site as rollouts see it: what it was told, and what it said of that.
@@ -173,12 +172,8 @@ func fillSeat(seat *Seat, r *record, apps []ToldApp, states []AppState) error {
 			continue
 		}
 		state := AppState{App: a.Name, Bundle: a.Bundle, Wanted: a.Wanted, State: a.State, Wait: a.Wait.Reason, Paused: a.Wait.Paused}
-		if a.Text != "" { // a healthy app has none, and this runs for every app of every site, several times in a release
-			text := statustext.Parse(a.Text).Activated()
-			state.StoppedTrade = text.StoppedTrade()
-			state.TradeRollback = state.StoppedTrade && text.RollsBack()
-			state.Metrics = a.Metrics()
-		}
+		state.StoppedTrade, state.Metrics = a.Facts.StoppedTrade, a.Facts.Metrics
+		state.TradeRollback = state.StoppedTrade && a.Facts.Rollback.Happens()
 		if state.Metrics == wire.MetricsPending {
 			state.Measuring = time.Unix(reported.since, 0).UTC()
 		}

@@ -47,8 +47,8 @@ func expect[T comparable](t *testing.T, of string, got, want T) {
 }
 
 func TestAppTextsOfReleases(t *testing.T) {
-	stages := map[string]statustext.Rollback{
-		"begun": statustext.RollingBack, "done": statustext.RolledBack, "held": statustext.NotRolledBack,
+	stages := map[string]wire.Rollback{
+		"begun": wire.RollingBack, "done": wire.RolledBackFully, "held": wire.NotRolledBack,
 	}
 	for _, s := range released(t).Apps {
 		want := statustext.App{Rollback: stages[s.Rollback], Reason: s.Reason, Now: s.Now, Warning: s.Warning}
@@ -56,8 +56,11 @@ func TestAppTextsOfReleases(t *testing.T) {
 		expect(t, s.Text, got, want)
 		expect(t, s.Text, got.StoppedTrade(), s.StoppedTrade)
 		expect(t, s.Text, got.Metrics(), s.Metrics)
-		expect(t, s.Text, got.RollsBack(), s.Rollback == "begun" || s.Rollback == "done")
-		expect(t, "allocations", testing.AllocsPerRun(10, func() { got = statustext.Parse(s.Text).Activated() }), 0)
+		expect(t, s.Text, got.Rollback.Happens(), s.Rollback == "begun" || s.Rollback == "done")
+		facts := statustext.WithFacts(wire.AppStatus{Text: s.Text}).Facts
+		expect(t, s.Text, facts, wire.AppFacts{Rollback: want.Rollback, StoppedTrade: s.StoppedTrade, Warning: s.Warning, Metrics: facts.Metrics, Suspect: facts.Suspect})
+		stated := wire.AppStatus{Text: s.Text, Facts: wire.AppFacts{Stated: true}}
+		expect(t, s.Text, statustext.WithFacts(stated), stated)
 		text := want.Format()
 		if s.Wait != "" {
 			text = statustext.Meanwhile(s.Wait, wire.AppStatus{State: s.State, Text: text})

@@ -1,6 +1,7 @@
 package statustext_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -32,8 +33,11 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Add("rolled back: ; and now: ")
 	f.Fuzz(func(t *testing.T, text string) {
-		app, status := statustext.Parse(text), wire.AppStatus{Text: text}
+		app, status := statustext.Parse(text), statustext.WithFacts(wire.AppStatus{Text: text})
 		expect(t, text, app.Activated().Warning, status.Warning())
+		if app.Warning == "" && strings.HasSuffix(text, wire.WarningMark) { // an empty warning has no fact
+			return
+		}
 		app.Warning = "" // Format would shorten the text for it
 		expect(t, text, app.Format(), status.WithoutWarning().Text)
 		if halt, ok := statustext.ParseHalt(text); ok {

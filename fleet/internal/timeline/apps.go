@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
-	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // The verbs in the text of a release event, "RELEASE: VERB APPS".
@@ -89,9 +88,9 @@ func keyIn(d *wire.Desired, a wire.AppStatus) string {
 }
 
 // triedAgain reports whether an app that was rolled back runs the rejected release once more. If that release changed
-// only variables, the text alone tells the two apart.
+// only variables, the facts alone tell the two apart.
 func triedAgain(a wire.AppStatus) bool {
-	back := a.State == wire.StateRolledBack || statustext.Parse(a.Text).RollsBack()
+	back := a.State == wire.StateRolledBack || a.Facts.Rollback.Happens()
 	return a.Bundle == a.Wanted && !back
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/internal/timeline"
 )
 
@@ -23,7 +24,7 @@ func want(t *testing.T, events []wire.Event, texts ...string) {
 func TestAppsThroughAReleaseAndARollback(t *testing.T) {
 	var s timeline.Snapshot
 	see := func(release string, state wire.State, bundle, wanted wire.Digest, text string) []wire.Event {
-		return s.SeeApps([]wire.AppStatus{{Name: "pos", State: state, Bundle: bundle, Wanted: wanted, Text: text}}, &wire.Desired{Release: release}, nil, time.Now())
+		return s.SeeApps([]wire.AppStatus{statustext.WithFacts(wire.AppStatus{Name: "pos", State: state, Bundle: bundle, Wanted: wanted, Text: text})}, &wire.Desired{Release: release}, nil, time.Now())
 	}
 	want(t, see("r-1", wire.StateProgressing, "a", "a", ""), "release r-1: updated pos")
 	want(t, see("r-1", wire.StateHealthy, "a", "a", ""))

@@ -75,8 +75,8 @@ func (r *Rollout) FailuresAt(s *sites.Seat, reported []wire.AppStatus, now time.
 // have not then show the same cause, and are grouped together.
 func reasonIn(st wire.AppStatus) string {
 	text := statustext.Parse(st.WithoutWarning().Text)
-	if text.RollsBack() {
-		text.Rollback = statustext.NoRollback
+	if st.Facts.Rollback.Happens() {
+		text.Rollback = wire.NoRollback
 	}
 	return cmp.Or(text.Format(), "the app is "+string(st.State)+", and the site gives no reason")
 }

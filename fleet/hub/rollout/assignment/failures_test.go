@@ -9,6 +9,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 func TestFailuresAt(t *testing.T) {
@@ -35,7 +36,7 @@ func TestFailuresAt(t *testing.T) {
 			States: []sites.AppState{{App: "pos", Bundle: row.wanted, Wanted: row.wanted, State: row.state}},
 		}
 		reported := []wire.AppStatus{
-			{Name: "pos", Bundle: row.wanted, Wanted: row.wanted, State: row.state, Text: row.text},
+			statustext.WithFacts(wire.AppStatus{Name: "pos", Bundle: row.wanted, Wanted: row.wanted, State: row.state, Text: row.text}),
 			{Name: "unchanged", State: wire.StateDegraded, Text: "not this rollout's"},
 		}
 		got := ""

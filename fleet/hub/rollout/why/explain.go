@@ -14,8 +14,6 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/rollout"
 	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/sites"
-	"github.com/atollhq/atoll/fleet/internal/blame"
-	"github.com/atollhq/atoll/fleet/internal/statustext"
 )
 
 // facts is everything that an explanation is derived from.
@@ -109,7 +107,7 @@ func (a *answer) otherFailures() (text string) {
 	runs := a.verdict() == rollout.Healthy
 	for _, st := range slices.SortedFunc(slices.Values(a.reported), func(x, y wire.AppStatus) int { return cmp.Compare(x.Name, y.Name) }) {
 		_, unfit := a.site.Unfit[st.Name]
-		suspect := statustext.Parse(st.Text).Rollback == statustext.RollingBack || blame.OnTrial(st.Text)
+		suspect := st.Facts.Rollback == wire.RollingBack || st.Facts.Suspect
 		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && (runs || suspect || v != rollout.Changing) {
 			text += "\n" + a.describe(&st)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/rollout"
 	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/sites"
-	"github.com/atollhq/atoll/fleet/internal/blame"
+	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/remedy"
 )
@@ -68,6 +68,7 @@ func (s *shop) reports(app string, state wire.State, runs, wanted, text string) 
 	for i := range s.reported {
 		if s.reported[i].Name == app {
 			s.reported[i] = wire.AppStatus{Name: app, State: state, Bundle: digestOf(runs), Wanted: digestOf(wanted), Text: text}
+			s.reported[i] = statustext.WithFacts(s.reported[i])
 			s.site.States[i] = sites.AppState{App: app, State: state, Bundle: digestOf(runs), Wanted: digestOf(wanted)}
 			return
 		}
@@ -109,9 +110,9 @@ func TestWhy(t *testing.T) {
 		{"the worst of two", "", func(s *shop) { s.menuFails(); s.reports("pos", wire.StateProgressing, "pos 2", "pos 2", "starts") }, "menu: rolled back: no such image"},
 		{"every suspect", "", func(s *shop) {
 			s.two()
-			s.reports("pos", wire.StateProgressing, "pos 2", "pos 2", blame.AwaitsProof)
-			s.reports("menu", wire.StateProgressing, "menu 2", "menu 2", blame.PutBack)
-		}, "pos: " + blame.AwaitsProof + "\nmenu: " + blame.PutBack},
+			s.reports("pos", wire.StateProgressing, "pos 2", "pos 2", statustext.AwaitsProof)
+			s.reports("menu", wire.StateProgressing, "menu 2", "menu 2", statustext.PutBack)
+		}, "pos: " + statustext.AwaitsProof + "\nmenu: " + statustext.PutBack},
 		{"every failing app", "", func(s *shop) {
 			s.menuFails()
 			s.reports("pos", wire.StateFailed, "pos 1", "pos 2", "")
