@@ -42,6 +42,10 @@ type RolloutSpec struct {
 	// AtOnce bounds how many sites change at a time in waves that do not say; 0 is no bound.
 	// +kubebuilder:validation:Minimum=0
 	AtOnce int `json:"atOnce,omitempty"`
+	// Canaries is how many connected sites must be healthy with the release before the others get it. The hub sets it
+	// in a large fleet without waves.
+	// +kubebuilder:validation:Minimum=0
+	Canaries int `json:"canaries,omitempty"`
 	// Halt stops the rollout when too much goes wrong.
 	Halt HaltRule `json:"halt,omitempty"`
 	// ProgressDeadline is how long a site may take to become healthy.

@@ -19,6 +19,25 @@ func (s *RolloutStatus) FailedEverywhere() bool {
 	return s.State != RolloutUndone && s.Failures > 0 && s.PeakHealthy <= s.Totals.RolledBack
 }
 
+// MostlyFailed reports whether more sites have failed with a release than it has worked at. A site that was healthy
+// and became degraded later counts for the release, and one that rolled it back by itself against it.
+func (c SiteCounts) MostlyFailed(peakHealthy, forgiven int) bool {
+	worked := max(c.Healthy, peakHealthy-c.RolledBack)
+	return c.Healthy+c.RolledBack+c.Failed-worked-forgiven > worked
+}
+
+// Failure says how the release has failed, as the rest of a sentence about the rollout. It is empty if the release has
+// worked at half of the sites that tried it, or if a user has forgiven the failures and some site is healthy.
+func (s *RolloutStatus) Failure() string {
+	switch {
+	case s.FailedEverywhere():
+		return "is healthy at no site"
+	case s.State != RolloutUndone && s.Totals.MostlyFailed(s.PeakHealthy, s.Forgiven):
+		return "has failed at most sites that tried it"
+	}
+	return ""
+}
+
 // Untried reports whether the rollout changes something at sites, and none of them has had a result yet. Without waves
 // such a rollout is Done at once when its sites are offline.
 func (s *RolloutStatus) Untried() bool {

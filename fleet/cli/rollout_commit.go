@@ -64,10 +64,6 @@ func showCommit(c *cli.Context, s Streams, h *hubclient.Client, commit string) e
 	}
 	for _, r := range rollouts {
 		report.Rollouts = append(report.Rollouts, readRolloutDetails(c.Context, s.Err, h, r))
-		if search.wait && outcome == nil && r.Status.FailedEverywhere() { // without a halt rule, such a rollout is Done
-			fmt.Fprintf(s.Err, "%s is healthy at no site\n", r.Name)
-			outcome = term.ErrProblems
-		}
 	}
 	return cmp.Or(printAs(s, c.String("output"), report, report.print), outcome)
 }

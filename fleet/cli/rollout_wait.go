@@ -30,7 +30,7 @@ func withRolloutWait(s Streams, command *cli.Command) *cli.Command {
 	command.Description = "A COMMIT, of at least 7 digits, stands for the rollouts of the release that brought it. --wait then also waits\n" +
 		"for the hub to pull the commit.\n\n" + command.Description + "\n   atoll fleet rollout show --wait --wave canary --timeout 30m 3f9a01c"
 	command.Flags = append(command.Flags,
-		cmdline.Wait("first wait until the change is rolled out; the exit code is 3 if it is refused, stopped or replaced"),
+		cmdline.Wait("first wait until the change is rolled out; the exit code is 3 if it is refused, stopped or replaced, or has failed"),
 		&cli.StringFlag{Name: "wave", Usage: "with --wait: wait only until this `WAVE`, a name or a number from 1, has passed or awaits approval"},
 		&cli.BoolFlag{Name: "allow-untried", Usage: "with --wait: succeed although no site has tried the change, because all are offline or postponed"},
 		cmdline.Timeout(0))
@@ -126,6 +126,9 @@ func awaitRollouts(ctx context.Context, log io.Writer, goal waitGoal, read func(
 			passed := hasPassed(r, goal.wave)
 			if slices.Contains(stoppedStates, r.Status.State) {
 				stopped, passed = true, false
+			} else if failure := r.Status.Failure(); passed && failure != "" {
+				fmt.Fprintln(log, r.Name, failure)
+				return false, term.ErrProblems
 			} else if passed && (goal.untried || !r.Status.Untried()) {
 				continue
 			}

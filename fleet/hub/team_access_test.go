@@ -89,7 +89,10 @@ func openAccessFleet(t *testing.T) (f accessFleet) {
 		}
 	}
 	f.platform.commit("hush, the teams", map[string]string{"fleet.yaml": twoTeams, "till/app.yaml": "{}\n", "till/a.yaml": keptMap("till", foreign+prefix)})
-	awaitRollout(t, f.platform.release(), api.RolloutDone)
+	failed := f.platform.release()
+	awaitRollout(t, failed, api.RolloutHalted)
+	steer(t, failed, map[string]any{"hold": false})
+	awaitRollout(t, failed, api.RolloutDone)
 	for _, team := range []struct{ name, namespace, app string }{{"hushsigns", "hush", "hush-screen"}, {"loyalty", "loyalty", "points"}} {
 		f.own = newClone(t)
 		f.own.git("remote", "add", "hub", userURL(t, team.name+"-"+prefix, "atoll-fleet-editor", team.name))

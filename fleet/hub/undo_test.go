@@ -18,7 +18,11 @@ func TestUndoSkipsAReleaseThatFailedEverywhere(t *testing.T) {
 		name := c.release()
 		settled.Sites = count
 		eventually(t, name+" settles", func() string {
-			if st := getRollout(t, name).Status; st.Totals != settled {
+			r := getRollout(t, name)
+			if r.Spec.Hold && r.Status.State == api.RolloutHalted { // only a resume approves such a release
+				steer(t, name, map[string]any{"hold": false})
+			}
+			if st := r.Status; st.Totals != settled || st.State != api.RolloutDone {
 				return fmt.Sprintf("%+v", st)
 			}
 			return ""

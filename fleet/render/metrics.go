@@ -29,13 +29,9 @@ func (w *work) checkMetricRules(v *variant) {
 				File: v.app.File, Line: v.app.HealthLine, Key: fmt.Sprintf("health[%d]", i), Text: "rule " + rule.Name + " " + text, Try: try,
 			})
 		}
-		switch s := v.app.Strategy; {
-		case rule.Metrics.OnBreach != wire.BreachHalt:
-		case len(s.AllWaves()) == 1:
-			warn("cannot halt a release: the strategy has no waves, so all sites get it before any has judged it",
+		if rule.Metrics.OnBreach == wire.BreachHalt && len(v.app.Strategy.AllWaves()) == 1 {
+			warn("cannot halt a release: the strategy has no waves, so all sites may get it before any has judged it",
 				"add waves to the strategy, or set onBreach to rollback or observe")
-		case s.Halt.Failures == 0 && s.Halt.FailedPercent == 0:
-			warn("cannot halt a release: the strategy has no halt rule", "set halt.failures or halt.failedPercent in the strategy")
 		}
 		if text, try := targetMistake(v, rule.Metrics); text != "" {
 			warn(text, try)

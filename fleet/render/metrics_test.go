@@ -23,7 +23,6 @@ func TestMetricRules(t *testing.T) {
 		{`="refused"`, `=~"5.."`, "!refused", "!rule sales"},
 		{ratio, "quantile: {histogram: sale_seconds, q: 95%, max: 0.5}", "!refused"},
 		{"waves: [{count: 1}]", "atOnce: 5", "!refused", "rule sales cannot halt a release: the strategy has no waves"},
-		{"}]}", "}], halt: {}}", "!refused", "the strategy has no halt rule"},
 		{"app=till", "app=til", "!refused", "selects no pod template of the app with app=til"},
 		{"app=till", "{app: till}", "refused", "is not a label selector"},
 		{"8080", "80800", "refused", "from 1 to 65535"},

@@ -82,6 +82,12 @@ spec:
                   that do not say; 0 is no bound.
                 minimum: 0
                 type: integer
+              canaries:
+                description: |-
+                  Canaries is how many connected sites must be healthy with the release before the others get it. The hub sets it
+                  in a large fleet without waves.
+                minimum: 0
+                type: integer
               halt:
                 description: Halt stops the rollout when too much goes wrong.
                 properties:

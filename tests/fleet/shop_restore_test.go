@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -120,8 +121,12 @@ func (s *shop) restoreAfterFire() {
 	s.on(s.nodes[0], "backup", "now")
 	s.hub.atoll("fleet", "user", "grant", "system:admin", "--sessions", "shell", "--role", "admin")
 	s.work.commit("A short deadline", map[string]string{"apps/till/app.yaml": "dependsOn: [db]\nstrategy: {progressDeadline: 20s}\n"})
-	s.pushTill("before-the-fire-crash")
+	crash := s.pushTill("before-the-fire-crash") + "-till"
 	s.awaitShown(shopName, `till +rolledBack`)
+	// A halt alone would keep the release from the restored shop.
+	s.hub.awaitRollout(crash, api.RolloutHalted)
+	s.hub.atoll("fleet", "rollout", "resume", "--reason", "only this shop is at fault", crash)
+	s.hub.awaitRollout(crash, api.RolloutDone)
 
 	s.kill(s.nodes...)
 	for _, n := range s.nodes {

@@ -96,7 +96,7 @@ func guards() schema {
 }
 
 func strategy() schema {
-	return object("How releases reach sites. Without a strategy, all sites get a release at once.", properties{
+	return object("How releases reach sites. Without a strategy, a fleet of over 20 sites tries a few first.", properties{
 		"waves": list("The waves, in order. The remaining sites form a final wave.", object("A wave.", withTarget(properties{
 			"name":     name("Name shown in the plan, the CLI and the dashboard."),
 			"percent":  integer("Share of the selected sites; without a selection, of all sites, earlier waves included.", 1, 100),

@@ -23,6 +23,7 @@ func (l *look) tell() {
 			l.choose(free, false, current)
 			l.queue(false, current)
 		}
+		l.keepToCanaries()
 	}
 }
 

@@ -8,7 +8,8 @@ const cutOffLeast = 3
 // cutOff tells whether all sites of the wave that got the release went away since. It may be what cuts them off, and then nobody would ever say so: others get
 // it when one is back, or when a person lets the wave pass. A canary of one that is gone has shown nothing either.
 func (l *look) cutOff() bool {
-	wave, least := l.st.Wave, cutOffLeast
+	// Canaries that have gone are replaced once. If their successors go too, that is no coincidence.
+	wave, least := l.st.Wave, max(cutOffLeast, 2*l.p.Canaries)
 	if l.st.Waves[wave].pending() == 0 && !slices.ContainsFunc(l.given, func(h heard) bool { return h.here > 0 }) {
 		least = 1
 	}

@@ -37,6 +37,8 @@ func (l *look) message() string {
 		switch {
 		case l.searches != searches{}:
 			return fmt.Sprintf("%s, with %d of %s settled,%s", wave, w.answered(), plural(w.Sites, "site"), l.searches.text())
+		case l.awaitsCanaries() && w.pending() > 0:
+			return l.canariesText(w.Counts)
 		case w.pending()+w.Changing > 0:
 			text := fmt.Sprintf("%s: %d of %s settled, %d changing, %d to go", wave, w.answered(), plural(w.Sites, "site"), w.Changing, w.Waiting) + stagingText(w.Counts)
 			if l.older > 0 && l.places() == 0 {
@@ -67,10 +69,13 @@ func (l *look) message() string {
 			failed := fmt.Sprintf("%d of %s that came later failed", l.late.failures(), plural(l.late.answered(), "site"))
 			return statustext.Halt{Where: "after it was done", Detail: failed}.Format()
 		}
-		if !st.Waves[len(st.Waves)-1].Ended.IsZero() { // so it was, at an earlier look
-			return st.Message
-		}
 		failed := fmt.Sprintf("%d of %s that answered failed", st.Failures, plural(t.answered(), "site"))
+		if !st.Waves[len(st.Waves)-1].Ended.IsZero() { // it was done
+			if l.before == Halted {
+				return st.Message
+			}
+			return statustext.Halt{Where: "after it was done", Detail: failed}.Format()
+		}
 		if st.Failures == 0 && t.Changing == 0 && t.Healthy > 0 { // as after a retry
 			failed += "; the rollout waits to be resumed"
 		}

@@ -55,6 +55,7 @@ type Site struct {
 	Busy      bool      // it was not told, and still changes to what it was told before
 	Verdict   Verdict   // of a site that was told
 	Judging   bool      // it says that it is not sure yet of what it was told
+	Edited    bool      // its latest assignment comes from an edit of the site
 	// Unaffected means that the rollout is not known to change anything at the site, which only gets the release's name.
 	Unaffected bool
 
@@ -97,6 +98,10 @@ type Policy struct {
 	Grace    time.Duration // for which a site that went away is waited for
 	// Immediate gives the release to all sites at once, those that cannot be reached too: there is nothing to wait for.
 	Immediate bool
+	// Waveless means that nobody has planned waves, so the rollout does not wait for offline sites to return.
+	Waveless bool
+	// Canaries is how many members must be healthy with the release before the others get it.
+	Canaries int
 
 	Hold       bool
 	Promote    int
@@ -160,6 +165,8 @@ type Status struct {
 	HaltAt     int // failures that would halt it now; 0: none
 	Failures   int
 	Forgiven   int
+	// PeakHealthy is the most sites that were healthy at one time. The caller keeps it up to date.
+	PeakHealthy int
 }
 
 // Actions are what is to be done now. They are done in this order: Hold is noted before the status, the status before sites are told.
@@ -174,12 +181,12 @@ type Actions struct {
 
 // Plan decides. sites are those that the rollout is for, in the order in which they are to be told. It takes time linear in their number.
 func Plan(p Policy, before Status, sites []Site, now time.Time) Actions {
-	l := &look{p: p, now: now, sites: sites, st: before}
+	l := &look{p: p, now: now, sites: sites, st: before, before: before.State}
 	l.st.Waves = make([]WaveState, len(p.Waves))
 	copy(l.st.Waves, before.Waves)
 	l.st.Wave = min(max(before.Wave, 0), len(p.Waves)-1)
 	l.count()
-	l.decide(before.State)
+	l.decide()
 	l.tell()
 	if l.st.State != before.State || l.st.Since.IsZero() {
 		l.st.Since = now
@@ -195,6 +202,8 @@ type look struct {
 	now   time.Time
 	sites []Site
 	st    Status
+	// before is the state at the last look.
+	before State
 
 	busy     []int   // places taken, by wave
 	lost     []int   // sites that went away a moment ago, by wave
@@ -213,6 +222,7 @@ type look struct {
 	lastWave       int        // that has sites
 	stoppedTrading int        // sites that have failed by their verdict alone
 	searches       searches
+	canaries       canaries
 
 	out, queued, failed []int
 	next                time.Time
@@ -300,6 +310,9 @@ func (l *look) count() {
 		var one Counts
 		l.countOne(s, &one, wave)
 		c.add(one)
+		if l.p.Canaries > 0 && wave != Later {
+			l.countCanary(s, one)
+		}
 		if one.failures() > 0 {
 			l.failed = append(l.failed, i)
 		}
@@ -408,8 +421,8 @@ func (l *look) wake(at time.Time) {
 }
 
 // decide finds the state and moves on through the waves.
-func (l *look) decide(before State) {
-	st := &l.st
+func (l *look) decide() {
+	st, before := &l.st, l.before
 	switch {
 	case l.p.Superseded:
 		if before != Done && before != Undone {
@@ -419,7 +432,7 @@ func (l *look) decide(before State) {
 	case l.p.Undo:
 		st.State = Undone
 		return
-	case before == Done && !l.p.Hold && l.lateFailed():
+	case before == Done && !l.p.Hold && (l.lateFailed() || l.failedAfterAll()):
 		st.State = Halted
 		return
 	case before == Done, l.p.Immediate && !l.p.Hold:
@@ -440,52 +453,10 @@ func (l *look) decide(before State) {
 	case l.p.Hold:
 		st.State = Held
 	default:
-		l.advance()
-	}
-}
-
-// judge tells whether the halt rule holds, and how far it is from that.
-func (l *look) judge() bool {
-	st, h := &l.st, l.p.Halt
-	st.HaltAt = 0 // it may be asked for each wave of one look
-	at := func(failures int) {
-		if st.HaltAt == 0 || failures < st.HaltAt {
-			st.HaltAt = max(failures, 1)
+		if l.advance(); st.State == Done && l.failedOverall() {
+			st.State, st.Waves[st.Wave].Ended = Halted, time.Time{}
 		}
 	}
-	if h.Failures > 0 {
-		at(st.Forgiven + h.Failures)
-	}
-	if h.FailedPercent > 0 {
-		// The wave by itself: a thousand shops that did well say nothing about those with other printers.
-		w := st.Waves[st.Wave]
-		over := w.pending() == 0 && l.busy[st.Wave] == 0 && l.unproven[st.Wave].awaited == 0
-		most := percentOf(h, w.answered()-w.Forgiven, over)
-		at(st.Failures + most - (w.failures() - w.Forgiven))
-		at(st.Forgiven + percentOf(h, st.Totals.answered()-st.Forgiven, over))
-	}
-	return st.HaltAt > 0 && st.Failures >= st.HaltAt
-}
-
-// lateFailed tells whether too many fail of those that came after all others: a night's worth of shops may be of one kind.
-func (l *look) lateFailed() bool {
-	h, c := l.p.Halt, l.late
-	if h.Failures > 0 && c.failures() >= h.Failures {
-		return true
-	}
-	return h.FailedPercent > 0 && c.failures() >= max(percentOf(h, c.answered(), false), lateLeast)
-}
-
-// lateLeast is how many that came later must have failed for a share of them to mean anything: of two, both may just be ill.
-const lateLeast = 3
-
-// percentOf is how many failures are too many among so many answers. While fewer than MinSites have answered, the others are taken to do well: when
-// they cannot save it any more, it is not waited for them. Once nobody else is to answer, those who did decide.
-func percentOf(h Halt, answered int, over bool) int {
-	if !over {
-		answered = max(answered, h.MinSites)
-	}
-	return max((h.FailedPercent*answered+99)/100, 1)
 }
 
 // advance lets waves pass that are through.
@@ -537,10 +508,11 @@ func (l *look) waveState(w *WaveState, p Wave) State {
 		return Waiting
 	}
 	// That its shops are closed lets no wave pass untried. Those that are away for longer than that are not waited for, unless nobody else is there.
-	if answered == 0 && w.Sites > 0 && (l.closed[l.st.Wave] > 0 || l.st.Totals.answered()+l.st.Totals.pending() == 0) {
+	patient := !l.p.Waveless || l.awaitsCanaries()
+	if patient && answered == 0 && w.Sites > 0 && (l.closed[l.st.Wave] > 0 || l.st.Totals.answered()+l.st.Totals.pending() == 0) {
 		return Waiting
 	}
-	if w.Unreachable > 0 && (l.lost[l.st.Wave] > 0 || l.storm()) {
+	if patient && w.Unreachable > 0 && (l.lost[l.st.Wave] > 0 || l.storm()) {
 		l.wake(l.now.Add(settleAfter / 2))
 		return Running
 	}

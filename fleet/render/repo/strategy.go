@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Strategy is how releases of an app reach sites. The zero value gives them to all at once.
+// Strategy is how releases of an app reach sites. The hub adds its defaults when it drafts a rollout.
 type Strategy struct {
 	Waves    []Wave        `json:"waves,omitempty"`
 	AtOnce   int           `json:"atOnce,omitempty"`

@@ -163,7 +163,8 @@ func PolicyOf(spec api.RolloutSpec, state rollout.State) rollout.Policy {
 		}
 		p.Waves = append(p.Waves, one)
 	}
-	p.Immediate = len(p.Waves) == 0 && spec.AtOnce == 0 && p.Halt == rollout.Halt{}
+	p.Waveless, p.Canaries = len(p.Waves) == 0 && spec.AtOnce == 0, spec.Canaries
+	p.Immediate = p.Waveless && p.Halt == rollout.Halt{}
 	if len(p.Waves) == 0 {
 		p.Waves = []rollout.Wave{{AtOnce: spec.AtOnce}}
 	}

@@ -67,14 +67,16 @@ func (all Sites) Decide(l *Ledger, i int, now time.Time) Step {
 	buffers := idleBuffers.Get().(*planBuffers)
 	defer idleBuffers.Put(buffers)
 	names, input, opens := all.planInput(r, i, now, buffers)
-	actions := rollout.Plan(r.Policy, r.Status, input, now)
+	before := r.Status
+	before.PeakHealthy = r.PeakHealthy
+	actions := rollout.Plan(r.Policy, before, input, now)
 	byRule := r.Policy.Hold && r.SteeredBy == "" && !r.Repeats && !r.parentStop
 	// A rollout that is done can still halt. The hub writes the hold before the status, and may have crashed in
 	// between. Planning again without the hold finds the halt once more.
 	if byRule && actions.Status.State == rollout.Done {
 		unheld := r.Policy
 		unheld.Hold = false
-		if again := rollout.Plan(unheld, r.Status, input, now); again.Hold {
+		if again := rollout.Plan(unheld, before, input, now); again.Hold {
 			actions = again
 		}
 	}
@@ -186,6 +188,7 @@ func (all Sites) planInput(r *Rollout, i int, now time.Time, b *planBuffers) (na
 			Wave: wave, Reachable: s.reachable, Since: s.since, Held: leftAlone, Outdated: p.withheld && s.eligible && !r.IsEmpty(),
 			Told: p.assigned, ToldAt: cmp.Or(p.deadlineAt, s.assignedAt), Given: p.givenAt, Busy: p.busy, Verdict: p.verdict, Judging: p.starting,
 			Unaffected: wave == rollout.Later && p.givenAt.IsZero(), Measuring: p.measuring, Breached: p.breached, Trade: p.trade,
+			Edited: s.edited,
 		}
 		if p.assigned {
 			input[n].ToldAt = later(input[n].ToldAt, later(s.beganAt, p.renewedAt))

@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/atollhq/atoll/internal/prose"
 )
 
-// A rollout without a halt rule finishes, and its release is approved, even if every site rolled back. Such a release
+// A release can be approved although every site rolled back: by a resume, or by a hub before 0.7. Such a release
 // is no place to return to, so the default target of an undo is not always the previously approved release.
 
 // undoTarget returns the default target of an undo for an app whose approved release is approved. It steps back over
@@ -123,6 +124,42 @@ func (l *Ledger) namedTarget(release, app string) string {
 		return release
 	}
 	return l.approvedAt(release, app)
+}
+
+// DoubtUndo says what is wrong with the content to which an undo of r would take its apps, or returns "". failed means
+// that the content has failed or is stopped. Otherwise it is only not approved.
+func (l *Ledger) DoubtUndo(r *Rollout, to string) (doubt string, failed bool) {
+	undone := *r
+	undone.Spec.Undo, undone.Policy.Undo = to, true
+	l.setUndoTargets(&undone)
+	for _, app := range r.Apps {
+		target := undone.TargetOf(app)
+		if target == "" {
+			continue
+		}
+		from, content := l.RolloutFor(target, app), app+" of "+target
+		switch {
+		case from != nil && from.failureOf(app) != "":
+			return content + " " + from.failureOf(app), true
+		case to == r.UndoTarget: // the best that there is
+		case l.stoppedAt(target, app) && from != nil:
+			return fmt.Sprintf("%s was %s", content, cmp.Or(l.StopOf(from, app), "stopped")), true
+		case l.stoppedAt(target, app):
+			return content + " was stopped", true
+		case from != nil && !l.IsApproved(target, app):
+			doubt = content + " did not finish its rollout"
+		}
+	}
+	return doubt, false
+}
+
+// failureOf is api.RolloutStatus.Failure, unless the rollout is known to have failed through other apps.
+func (r *Rollout) failureOf(app string) string {
+	if len(r.FailedApps) > 0 && !slices.Contains(r.FailedApps, app) {
+		return ""
+	}
+	status := r.APIStatus()
+	return status.Failure()
 }
 
 func (r *Rollout) failedEverywhere() bool {

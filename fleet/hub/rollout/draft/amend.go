@@ -44,7 +44,10 @@ func (b *builder) findAmendments() (all []Amendment, err error) {
 			b.change(edited...)
 			continue
 		}
-		one := Amendment{Rollout: r, Spec: SpecOf(strategy)}
+		if err = b.loadMembers(r); err != nil {
+			return nil, err
+		}
+		one := Amendment{Rollout: r, Spec: b.protectedSpec(strategy, len(r.Members))}
 		if !sameWaves(strategy, r) {
 			one.Members, err = b.redraw(r, strategy)
 		}
@@ -59,12 +62,8 @@ func (b *builder) findAmendments() (all []Amendment, err error) {
 // redraw puts a rollout's sites into other waves. Some sites have the change already. They come first, so that the new
 // first waves expose no further site.
 func (b *builder) redraw(r *assignment.Rollout, strategy repo.Strategy) (*assignment.Membership, error) {
-	err := b.loadMembers(r)
-	if err != nil {
-		return nil, err
-	}
 	d := &Draft{Strategy: strategy, Apps: slices.Sorted(maps.Keys(r.Changed)), knownFailures: r.KnownFailures}
-	err = b.State.EachSite(func(s *sites.Seat) {
+	err := b.State.EachSite(func(s *sites.Seat) {
 		if _, member := r.Wave[s.Site]; member {
 			site := b.candidate(s)
 			site.Has = r.AssignedIn(assignment.AssignmentOf(s))

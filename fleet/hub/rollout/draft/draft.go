@@ -12,6 +12,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/rollout"
 	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/rollout/schedule"
@@ -80,6 +81,7 @@ type Plan struct {
 	untouched   []string // apps that differ at some sites only because of earlier rollouts
 	outdated    []string // sites that get only what upgrades them
 	editedSites int
+	defaults    string // how changes of the apps without waves go out; empty if no app is such
 }
 
 // Draft is a rollout that is yet to be created: changed apps that move together, and their sites.
@@ -89,6 +91,7 @@ type Draft struct {
 	kin
 
 	main          bool
+	spec          api.RolloutSpec // the fields that the strategy decides
 	teamSteers    bool            // the team may steer the rollout; ignored if Repeats is set
 	sharesContent bool            // it brings some sites the same content as Behind
 	stop          assignment.Stop // how Repeats has stopped the content
@@ -109,6 +112,7 @@ type builder struct {
 	renderings    map[string]*render.Result // see repeatsValues
 	warnings      []error
 	timings       []*timing
+	canaries      int // see countCanaries
 
 	changed   map[string]bool     // apps
 	redefined map[string]bool     // those of changed that differ whatever the site files say
@@ -135,6 +139,10 @@ func Build(in Input) (*Plan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("compare with the previous release: %w", err)
 	}
+	b.canaries, err = countCanaries(in.State)
+	if err != nil {
+		return nil, fmt.Errorf("count the sites: %w", err)
+	}
 	plan := &Plan{Definitions: b.after, Site: b.onlySite, editedSites: len(b.edited)}
 	plan.Amendments, err = b.findAmendments()
 	if err == nil {
@@ -154,6 +162,7 @@ func Build(in Input) (*Plan, error) {
 		}
 	}
 	b.noteEarlier(plan)
+	plan.defaults = b.describeDefaults()
 	plan.Warnings, plan.timings = b.warnings, b.timings
 	return plan, nil
 }

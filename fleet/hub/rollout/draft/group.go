@@ -133,5 +133,8 @@ func (b *builder) complete(d *Draft) error {
 		return nil
 	}
 	b.addCandidates(d)
+	if len(d.Apps) > 0 {
+		d.spec = b.protectedSpec(d.Strategy, len(d.candidates))
+	}
 	return d.fillWaves(b.Seed)
 }

@@ -19,7 +19,7 @@ func (d *Draft) Object(release string) *api.Rollout {
 			Name: d.name(release), Labels: map[string]string{assignment.LabelRelease: release},
 			Annotations: map[string]string{assignment.AnnotationChange: d.change.Encode()},
 		},
-		Spec: SpecOf(d.Strategy),
+		Spec: d.spec,
 	}
 	out.Spec.Release, out.Spec.Apps = release, d.Apps
 	if len(d.Apps) == 0 {
@@ -89,5 +89,5 @@ func wavesOf(s repo.Strategy) (waves []api.Wave) {
 }
 
 func sameWaves(s repo.Strategy, r *assignment.Rollout) bool {
-	return apiequality.Semantic.DeepEqual(wavesOf(s), r.Spec.Waves)
+	return apiequality.Semantic.DeepEqual(wavesOrNone(s), r.Spec.Waves)
 }

@@ -49,6 +49,8 @@ func (p *Plan) Print(out io.Writer) {
 	}
 	if len(starting) > 0 {
 		printWaves(out, starting)
+	} else if p.defaults != "" {
+		fmt.Fprintf(out, "\n%s\n", p.defaults)
 	}
 	// A rollout without waves waits for windows too.
 	if slices.ContainsFunc(p.Drafts, func(d *Draft) bool { return d.Repeats == nil && len(d.candidates) > 0 }) {
@@ -90,6 +92,9 @@ func printWaves(out io.Writer, drafts []*Draft) {
 		}
 		for i, w := range d.Strategy.AllWaves() {
 			atOnce := "all"
+			if n := d.spec.Canaries; n > 0 {
+				atOnce = fmt.Sprintf("%d canaries, then all", n)
+			}
 			if n := cmp.Or(w.AtOnce, d.Strategy.AtOnce); n > 0 {
 				atOnce = fmt.Sprint(n)
 			}
@@ -102,7 +107,7 @@ func printWaves(out io.Writer, drafts []*Draft) {
 			}
 			fmt.Fprintf(tw, "%s\t%d\t%s\t%s\t%s\n", cmp.Or(w.Name, fmt.Sprint(i+1)), sizes[i], atOnce, cmp.Or(strings.Join(then, ", "), "-"), apps)
 		}
-		if percent := d.Strategy.Halt.FailedPercent; percent > 0 {
+		if percent := d.spec.Halt.FailedPercent; percent > 0 {
 			fmt.Fprintf(tw, "\t\t\t\thalts at %d %% failed\n", percent)
 		}
 		if d.Strategy.IgnoreVerdict {

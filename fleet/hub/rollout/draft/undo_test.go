@@ -48,7 +48,8 @@ func undoOverride(t *testing.T, pushes int) {
 		expect("after the undo of "+name, 5, open...)
 	}
 
-	push(6)
+	w.steer(push(6), "ann", "promote", func(spec *api.RolloutSpec) { spec.Promote = 1 }) // approves it untried
+	expect("after the promotion", 5, open...)
 	staged := push(7)
 	undo(staged)
 	if got, want := w.object(staged).Status.Message, "undone: 0 of 3 sites run the undo's target, 2 staged and waiting"; got != want {

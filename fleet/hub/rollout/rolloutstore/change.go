@@ -60,9 +60,10 @@ type patch[Spec any] struct {
 
 // strategy has no omitempty, so that the patch also clears fields.
 type strategy struct {
-	Waves  []api.Wave `json:"waves"`
-	AtOnce int        `json:"atOnce"`
-	Halt   struct {
+	Waves    []api.Wave `json:"waves"`
+	AtOnce   int        `json:"atOnce"`
+	Canaries int        `json:"canaries"`
+	Halt     struct {
 		FailedPercent int `json:"failedPercent"`
 		Failures      int `json:"failures"`
 		MinSites      int `json:"minSites"`
@@ -97,7 +98,7 @@ func (s *Store) Lift(ctx context.Context, r *assignment.Rollout) error {
 // their sites together.
 func (s *Store) Amend(ctx context.Context, release string, a draft.Amendment) error {
 	r, halt := *a.Rollout, a.Spec.Halt
-	p := patch[*strategy]{Spec: &strategy{Waves: a.Spec.Waves, AtOnce: a.Spec.AtOnce, ProgressDeadline: a.Spec.ProgressDeadline}}
+	p := patch[*strategy]{Spec: &strategy{Waves: a.Spec.Waves, AtOnce: a.Spec.AtOnce, Canaries: a.Spec.Canaries, ProgressDeadline: a.Spec.ProgressDeadline}}
 	p.Spec.Halt.FailedPercent, p.Spec.Halt.Failures, p.Spec.Halt.MinSites = halt.FailedPercent, halt.Failures, halt.MinSites
 	if a.Members != nil {
 		r.Change = new(*r.Change)

@@ -317,6 +317,9 @@ func (a *answer) turn() string {
 }
 
 func atOnce(r *assignment.Rollout) string {
+	if n := r.Policy.Canaries; r.Status.Totals.Healthy < n && r.Policy.Promote == 0 {
+		return fmt.Sprintf(": %d canary sites must be healthy first", n)
+	}
 	if most := r.Policy.Waves[r.Status.Wave].AtOnce; most > 0 {
 		return fmt.Sprintf(": %d change at a time", most)
 	}

@@ -83,8 +83,8 @@ func outcomeOf(r *api.Rollout, wasDone bool) outcome {
 		return outcome{api.CommitRollingOut, "is rolling out" + inWave(st)}
 	case untried:
 		return outcome{api.CommitRollingOut, "waits for a site to try it"}
-	case st.FailedEverywhere(): // without a halt rule, such a rollout is Done
-		return outcome{api.CommitFailed, "is healthy at no site"}
+	case st.Failure() != "":
+		return outcome{api.CommitFailed, st.Failure()}
 	case st.Failures > 0:
 		return outcome{api.CommitDone, "is done, but failed at " + prose.Count(st.Failures, "site")}
 	case st.Totals.Sites == 0 && st.PeakHealthy == 0:
