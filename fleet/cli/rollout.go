@@ -60,11 +60,11 @@ func fleetRollout(s Streams) *cli.Command {
 				return hubapi.Steering{Promote: new(r.Status.Wave + 1)}, said, nil
 			}),
 			rolloutSteer(s, "undo", "roll the rollout's apps back at all sites at once", func(r *api.Rollout, c *cli.Context) (hubapi.Steering, string, error) {
-				if err := checkUndoTarget(c, s, r); err != nil {
-					return hubapi.Steering{}, "", err
-				}
-				return undoOf(r, c.String("to"))
-			}, &cli.StringFlag{Name: "to", Usage: "release to send to all sites, approved or not; if omitted, the last approved release that did not fail everywhere"}),
+				undo, said, err := undoOf(r, c.String("to"))
+				undo.Anyway = c.Bool("yes")
+				return undo, said, err
+			}, &cli.StringFlag{Name: "to", Usage: "release to send to all sites; if omitted, the last approved release that did not fail everywhere"},
+				&cli.BoolFlag{Name: "yes", Usage: "send the release although it has failed, or was halted, held or undone"}),
 			rolloutRetry(s), rolloutOverride(s),
 		},
 	}
@@ -196,7 +196,8 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 		ArgsUsage: "NAME",
 		Description: "The change takes effect within seconds. The hub's audit log records the user and the reason.\nWithout --reason, the command prompts for one on a terminal.\n\n" +
 			fmt.Sprintf("Example:\n\n   atoll fleet rollout %s r-000012 --reason \"checkout pods restart\"", verb),
-		Flags: hubFlags(append(more, cmdline.FleetReason("reason, saved in the rollout and the audit log; required"))...),
+		Flags: hubFlags(append(more, cmdline.FleetReason("reason, saved in the rollout and the audit log; required"),
+			&cli.Int64Flag{Name: "generation", Usage: "refuse if an order or a halt came after the rollout's metadata.generation was `N`; a hold is never refused"})...),
 		Action: withHubAndName("rollout", func(c *cli.Context, h *hubclient.Client, name string) error {
 			r, all, err := rolloutToSteer(c.Context, s.Err, h, name)
 			if err != nil {
@@ -208,6 +209,9 @@ func rolloutSteer(s Streams, verb, usage string, change func(*api.Rollout, *cli.
 			}
 			if spec.Reason, err = reasonFrom(s, c.String("reason"), term.IsTerminal(s.In)); err != nil {
 				return err
+			}
+			if spec.Generation = c.Int64("generation"); spec.Generation == 0 && strings.TrimSpace(c.String("reason")) == "" {
+				spec.Generation = r.Generation // the prompt may have been open for long
 			}
 			if err := h.Steer(hubclient.WithWarnings(c.Context, s.Err), r.Name, spec); err != nil {
 				return fmt.Errorf("%s rollout %s: %w", verb, name, err)

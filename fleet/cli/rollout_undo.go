@@ -1,22 +1,14 @@
 package cli
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"strings"
-
-	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/cli/hubclient"
-	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
-	"github.com/atollhq/atoll/internal/term"
 )
 
 func undoOf(r *api.Rollout, to string) (hubapi.Steering, string, error) {
@@ -75,71 +67,4 @@ func undoNote(r *api.Rollout) string {
 		return ""
 	}
 	return "; " + r.Status.UndoNote
-}
-
-// checkUndoTarget looks at the release that --to names, because an undo sends that release to all sites without waves.
-func checkUndoTarget(c *cli.Context, s Streams, undone *api.Rollout) error {
-	to := c.String("to")
-	if to == "" || to == undone.Status.DefaultUndo() {
-		return nil
-	}
-	h, err := connectHub(c)
-	if err != nil {
-		return err
-	}
-	all, err := h.Rollouts(c.Context, hubapi.LabelRelease+hubapi.NotEmpty)
-	if err != nil {
-		return err
-	}
-	target := rolloutOfSameApps(all, to, undone)
-	if target == nil { // old rollouts expire before their releases
-		return nil
-	}
-	return confirmUnapproved(s, target, term.IsTerminal(s.In))
-}
-
-// rolloutOfSameApps returns the rollout in which a release brought the apps of undone, or nil.
-func rolloutOfSameApps(all []api.Rollout, release string, undone *api.Rollout) (found *api.Rollout) {
-	for i := range all {
-		switch r := &all[i]; {
-		case r.Spec.Release != release:
-		case r.Name == release && slices.ContainsFunc(undone.Spec.Apps, func(app string) bool { return slices.Contains(r.Spec.Apps, app) }):
-			return r
-		case len(r.Spec.Apps) == 0:
-			found = r
-		case len(undone.Spec.Apps) > 0 && slices.Contains(r.Spec.Apps, undone.Spec.Apps[0]):
-			return r
-		}
-	}
-	return found
-}
-
-// confirmUnapproved warns if a rollout did not approve its release, or failed everywhere. A user at a terminal must
-// confirm; a script goes on.
-func confirmUnapproved(s Streams, target *api.Rollout, ask bool) error {
-	why := "did not finish"
-	switch {
-	case target.Spec.Undo != "":
-		why = "was undone"
-	case target.Status.FailedEverywhere():
-		why = fmt.Sprintf("failed at %s and was healthy at none", prose.Count(target.Status.Failures, "site"))
-	case target.Spec.Hold:
-		why = "was held or halted"
-	case target.Status.State == api.RolloutDone:
-		return nil
-	}
-	fmt.Fprintf(s.Err, "Warning: the rollout of %s %s. Sites that never had this release get it too, without waves.\n", target.Name, why)
-	if !ask {
-		return nil
-	}
-	fmt.Fprint(s.Err, "Continue? [y/N] ")
-	line, err := bufio.NewReader(s.In).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read the answer: %w", err)
-	}
-	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
-		return remedy.Wrap(errors.New("the undo is not confirmed, and nothing was changed"),
-			"name a release whose rollout is Done and has healthy sites: atoll fleet rollout list")
-	}
-	return nil
 }

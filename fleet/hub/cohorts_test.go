@@ -85,7 +85,7 @@ func TestCohortsGoByTheLabelsOfThePush(t *testing.T) {
 	makeSite(t, "cohort-c", "nowhere")
 	setCohort(t, "movers", "moved")
 	c := fleetClone(t, "moe")
-	const declared = "site: cohort-c\nlabels: {moved: \"yes\"}\n"
+	const declared = "site: cohort-c\nlabels: {moved: \"yes\", region: nowhere}\n"
 	c.commit("moves", map[string]string{
 		"mover/app.yaml": "targets: [{cohort: movers}]\nvariables: {van: {type: string, required: true}}\nstrategy: {waves: [{cohort: movers}, {name: rest}]}\n",
 		"mover/m.yaml":   keptMap("mover", "moved"), "sites/moved.yaml": declared,

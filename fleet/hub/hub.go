@@ -113,6 +113,7 @@ type Hub struct {
 
 	group *run.Group
 	api   *controlplane.Server
+	store *datastore.Store
 	sites *sites.Store
 	parts *parts
 	db    database
@@ -277,10 +278,11 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 			h.log.Warn("the administrator's kubeconfig keeps its old certificate", "err", err)
 		}
 	}, clock, h.log), run.Restartable())
-	store := datastore.New(datastore.Config{
+	h.store = datastore.New(datastore.Config{
 		Name: "hub", Dir: h.paths.datastore, Socket: h.paths.socket, Endpoint: h.db.url, RestoreCommand: "atoll hub restore",
+		MinFreeBytes: datastoreNeedsBytes,
 	}, h.log.With("component", "datastore"))
-	data := h.group.Add(store)
+	data := h.group.Add(h.store)
 	scheme, info, err := siteapi.CheckedGroup(h.sites, h.parts.gate.Rules(), h.parts.admission.CheckSite)
 	if err != nil {
 		return err
@@ -290,7 +292,7 @@ func (h *Hub) addComponents(door *door, clock *pki.Clock, began time.Time) error
 		return err
 	}
 	cfg := controlplane.Config{
-		Args:     h.apiArgs(store.Servers()).With(h.cfg.APIArgs),
+		Args:     h.apiArgs(h.store.Servers()).With(h.cfg.APIArgs),
 		Listener: door,
 		Groups:   []controlplane.Group{{Scheme: scheme, Info: info, Definitions: siteapi.GetOpenAPIDefinitions}, pictures.metrics},
 		Core:     pictures.core,

@@ -217,7 +217,7 @@ func (h *Hub) wireReleases(p *parts) error {
 	p.sources.SetReleaser(p.releases)
 	p.admission = &admit.Plugin{
 		Sites: h.sites, Catalog: cfg.Catalog, Rollouts: cfg.Rollouts, Gate: p.gate, Audit: p.audit.Record, Steered: p.rollouts.Wake,
-		Regions: p.parent.Admit,
+		Regions: p.parent.Admit, Full: h.datastoreFull, RoomForOrder: h.roomForOrder,
 	}
 	p.hosts = &hostupdate.Controller{Objects: p.objects, Sites: h.sites, Catalog: cfg.Catalog, Log: h.log}
 	p.why = &why.Service{Sites: h.sites, Objects: p.objects, Catalog: cfg.Catalog, Ledger: p.rollouts.Ledger}
@@ -250,7 +250,7 @@ func (h *Hub) releaseConfig(p *parts, repositories release.Repositories) release
 		Desired:  desired.NewWriter(h.sites, releases, h.log),
 		Rollouts: &rolloutstore.Store{Objects: p.objects, Sites: h.sites, ReleaseExists: releases.Has, Versions: versions},
 		Strict:   strict, Accepted: accepted, Keys: p.pushKeys, CheckBinaries: p.binaries.Check, Leads: p.elector.Leads,
-		Pins: images, Fetched: fetched, Audit: p.audit.Record, Log: h.log,
+		Pins: images, Fetched: fetched, Room: h.roomForRelease, Audit: p.audit.Record, Log: h.log,
 	}
 }
 

@@ -27,7 +27,7 @@ func TestReleaseByTheReconcilerNamesThePusher(t *testing.T) {
 	c := fleetClone(t, "late-pusher")
 	c.commit("late", map[string]string{"README.md": "released by the reconciler"})
 	commit := strings.TrimSpace(c.git("rev-parse", "HEAD"))
-	allow := refuseWrites(t, "counters", "NEW.name = 'release'")
+	allow := refuseWrites(t, "objects", "NEW.kind = 'cohorts'")
 	defer allow()
 	if out := c.git("push", "hub", "main"); !strings.Contains(out, "accepted, but not released yet") {
 		t.Fatalf("the push was expected to leave the release to the reconciler:\n%s", out)

@@ -80,7 +80,7 @@ func TestSiteEditAtASiteThatWaits(t *testing.T) {
 			"menu/app.yaml":     "path: base\ntargets: [{sites: windows=edit-waits}]\noverlays: [{name: large, sites: size=large, path: large}]\n",
 			"menu/base/m.yaml":  keptMap("menu", "small"),
 			"menu/large/m.yaml": keptMap("menu", "large"),
-			"sites/one.yaml":    fmt.Sprintf("site: edit-waits\nlabels: {windows: edit-waits, size: %s}\n", size),
+			"sites/one.yaml":    fmt.Sprintf("site: edit-waits\ntimeZone: UTC\nlabels: {windows: edit-waits, size: %s}\n", size),
 		})
 		return c.release()
 	}

@@ -18,7 +18,7 @@ func (h *Hub) routeGroups(ready http.HandlerFunc) []route.Group {
 	summary := &status.Server{
 		HubID: h.id, Sites: h.sites, Gate: p.gate, Backup: p.selfBackup.Status, Parent: p.region.Status, Images: p.siteImages,
 		Sessions: p.gateway.Channel().Connected, Newest: p.releases.Newest, Rollouts: p.rollouts.Progress, Regions: p.parent,
-		Apps: p.dashboard.Apps, Objects: p.objects,
+		Apps: p.dashboard.Apps, Objects: p.objects, Room: h.roomForRelease, Unreleased: p.releases.Unreleased,
 	}
 	siteAPIs := p.siteAPIs()
 	group := func(title string, rows ...[]route.Route) route.Group {

@@ -57,6 +57,7 @@ type Config struct {
 	MendWithin    time.Duration // that a start waits for others to give values that are damaged here; default 1 min
 	CacheBytes    int           // of values; default 32 MiB
 	QuotaBytes    int64         // default DefaultQuota
+	MinFreeBytes  int64         // of the disk, below which writes are refused; default 64 MiB
 	// DegradedAfter, when set, is how long there may be no leader before reads are answered from the local state, which may be stale.
 	DegradedAfter time.Duration
 	// Fresh says that no leader was ever heard of in earlier runs. Then there is nothing to read before there is one, and DegradedAfter does not

@@ -31,7 +31,7 @@ func TestSpaceVerdict(t *testing.T) {
 		{"well below the quota", 10000 * mib, 800 * mib, true, lower},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			if got := spaceVerdict(row.free, row.used, quota, row.raised); got != row.want {
+			if got := spaceVerdict(row.free, minFree, row.used, quota, row.raised); got != row.want {
 				t.Errorf("%v, want %v", got, row.want)
 			}
 		})

@@ -1,6 +1,7 @@
 package datastore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,7 @@ import (
 
 const (
 	spaceEvery = 5 * time.Second
-	// minFree is what the log, SQLite's own log and a flush need to go on for a while, in bytes. Twice as much ends the alarm.
+	// minFree is the default of Config.MinFreeBytes: what the log, SQLite's own log and a flush need to go on for a while, in bytes. Twice as much ends the alarm.
 	minFree = 64 << 20
 	// reserve is kept in a file for a start on a full disk. The log has room of its own, so a member that runs does without.
 	reserve = 32 << 20
@@ -211,7 +212,7 @@ func (m *member) checkSpace(ctx context.Context) error {
 		return err
 	}
 	raised := m.hasAlarm(etcdserverpb.AlarmType_NOSPACE)
-	switch spaceVerdict(free, used, m.cfg.QuotaBytes, raised) {
+	switch spaceVerdict(free, cmp.Or(m.cfg.MinFreeBytes, minFree), used, m.cfg.QuotaBytes, raised) {
 	case raise:
 		m.log.Error("no space left for the datastore: creating and changing objects is refused while a majority of the members lacks it", "freeBytes", free, "usedBytes", used, "quotaBytes", m.cfg.QuotaBytes)
 		return m.setAlarm(ctx, etcdserverpb.AlarmRequest_ACTIVATE, etcdserverpb.AlarmType_NOSPACE, m.state.Identity().MemberID)
@@ -233,11 +234,11 @@ const (
 )
 
 // spaceVerdict decides on the alarm. Sizes in bytes; the way back is longer than the way in, so that it does not flap.
-func spaceVerdict(free, used, quota int64, raised bool) verdict {
+func spaceVerdict(free, least, used, quota int64, raised bool) verdict {
 	switch {
-	case !raised && (free < minFree || used > quota):
+	case !raised && (free < least || used > quota):
 		return raise
-	case raised && free > 2*minFree && used < quota-quota/10:
+	case raised && free > 2*least && used < quota-quota/10:
 		return lower
 	}
 	return keep

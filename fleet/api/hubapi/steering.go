@@ -11,12 +11,37 @@ type Steering struct {
 	Override *bool   `json:"override,omitempty"`
 	// Retries are added to those of the rollout.
 	Retries map[string]metav1.Time `json:"retries,omitempty"`
+
+	// Generation is the rollout's metadata.generation that the order is for, or 0 for whichever it has. The hub refuses
+	// the order, unless it is a hold, if another order or a halt has raised the generation since.
+	Generation int64 `json:"-"`
+	// Anyway confirms an Undo to a release that has failed or is stopped.
+	Anyway bool `json:"-"`
 }
 
 // RolloutPatch is the merge patch that steers a rollout.
 type RolloutPatch struct {
-	Spec Steering `json:"spec"`
+	Metadata OrderMetadata `json:"metadata,omitzero"`
+	Spec     Steering      `json:"spec"`
 }
+
+// OrderMetadata carries Steering.Generation and Steering.Anyway.
+type OrderMetadata struct {
+	Generation  int64             `json:"generation,omitempty"`
+	Annotations map[string]string `json:"annotations,omitempty"`
+}
+
+// Patch returns the merge patch of an order.
+func (s Steering) Patch() RolloutPatch {
+	patch := RolloutPatch{Metadata: OrderMetadata{Generation: s.Generation}, Spec: s}
+	if s.Anyway && s.Undo != nil {
+		patch.Metadata.Annotations = map[string]string{AnnotationUndoAnyway: *s.Undo}
+	}
+	return patch
+}
+
+// AnnotationUndoAnyway confirms, in the same request, the release that spec.undo names. The hub does not store it.
+const AnnotationUndoAnyway = "fleet.atoll.dev/undo-anyway"
 
 // AnnotationChange is on every rollout that keeps its apps through later pushes. Its value is private to the hub.
 const AnnotationChange = "fleet.atoll.dev/change"

@@ -108,7 +108,7 @@ func (c *Client) Windows(ctx context.Context) ([]api.Window, error) {
 
 // Steer holds, resumes, promotes or undoes a rollout.
 func (c *Client) Steer(ctx context.Context, name string, change hubapi.Steering) error {
-	body, err := json.Marshal(hubapi.RolloutPatch{Spec: change})
+	body, err := json.Marshal(change.Patch())
 	if err != nil {
 		return err
 	}

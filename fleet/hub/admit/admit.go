@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"reflect"
+	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -27,6 +29,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/rollout/rolloutstore"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/internal/remedy"
 )
 
 // Plugin is an admission plugin of the hub's API server.
@@ -37,6 +40,9 @@ type Plugin struct {
 	Gate     *auth.Gate
 	Audit    auth.Recorder
 	Steered  func() // called after a user has changed a rollout
+	// Full returns an error while the datastore refuses writes for lack of space. RoomForOrder first uses the reserve.
+	Full         func() error
+	RoomForOrder func(ctx context.Context) error
 	// Regions refuses a change that would miss the sites of regions. It may be nil.
 	Regions func(ctx context.Context, object, old runtime.Object) error
 }
@@ -65,8 +71,9 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	case a.GetOperation() == admission.Create || !was:
 		return p.inheritPlatformStop(ctx, updated)
 	}
-	by := old.GetAnnotations()[assignment.AnnotationSteeredBy]
-	steered := !reflect.DeepEqual(updated.Object["spec"], old.Object["spec"])
+	by, confirmed := old.GetAnnotations()[assignment.AnnotationSteeredBy], takeConfirmation(updated)
+	ordered := !reflect.DeepEqual(updated.Object["spec"], old.Object["spec"])
+	steered := ordered
 	byHub := a.GetUserInfo().GetName() == user.APIServerUser
 	if byHub && !changesAny(old, updated, "hold", "undo", "override", "reason") {
 		steered = false // a commit's new strategy must not turn a user's hold into the hub's
@@ -96,6 +103,12 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	updated.SetAnnotations(annotations)
 	stoppedBy := platformStop(old)
 	asTeam, err := p.authorizeSteering(ctx, p.Gate.Scope(a.GetUserInfo()), old, updated)
+	if err == nil && !byHub && ordered {
+		if outdated := checkCurrent(ctx, old, updated); outdated != nil {
+			return outdated
+		}
+		err = p.checkUndoTarget(ctx, old, updated, confirmed)
+	}
 	if err == nil && !byHub {
 		err = p.checkEffect(ctx, old, updated)
 	}
@@ -109,7 +122,20 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 		stoppedBy = by
 	}
 	markPlatformStop(updated, stoppedBy)
+	if ordered && !a.IsDryRun() {
+		return storageError(p.RoomForOrder(ctx))
+	}
 	return nil
+}
+
+// storageError turns the lack of space into an answer of the API, which would otherwise pass on the datastore's text.
+func storageError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &apierrors.StatusError{ErrStatus: metav1.Status{
+		Status: metav1.StatusFailure, Code: http.StatusInsufficientStorage, Message: strings.TrimSuffix(err.Error()+": "+remedy.Of(err), ": "),
+	}}
 }
 
 // authorizeSteering returns an error unless a scope allows a change of a rollout. asTeam is set if only a TeamGrant does.
@@ -138,6 +164,9 @@ func (p *Plugin) Validate(ctx context.Context, a admission.Attributes, _ admissi
 	raw, ok := a.GetObject().(*unstructured.Unstructured)
 	if !ok { // a deletion, or a kind without a CRD
 		return nil
+	}
+	if err := p.Full(); err != nil {
+		return storageError(err)
 	}
 	object := kind.New()
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(raw.Object, object); err != nil {

@@ -63,6 +63,7 @@ func (p *Plugin) audited(api http.Handler) http.Handler {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		r = r.WithContext(context.WithValue(r.Context(), hasReasonKey{}, hasReason(r.Method, body)))
 		r = r.WithContext(context.WithValue(r.Context(), isRetryKey{}, len(retriesIn(body)) > 0 && r.Method == http.MethodPatch))
+		r = r.WithContext(context.WithValue(r.Context(), isHoldKey{}, setsHold(body) && r.Method == http.MethodPatch))
 		if !auth.Succeeds(api, w, r) { // a refused request changed nothing, and its user name may be forged
 			return
 		}
@@ -88,6 +89,14 @@ func hasReason(method string, body []byte) bool {
 // isRetryKey is the context key under which Admit finds whether a patch asks for a retry. One that is repeated within a
 // second changes only the reason, as the hold of a halted rollout does.
 type isRetryKey struct{}
+
+// isHoldKey is the context key under which Admit finds whether a merge patch asks for a hold.
+type isHoldKey struct{}
+
+func setsHold(body []byte) bool {
+	var patch hubapi.RolloutPatch
+	return json.Unmarshal(body, &patch) == nil && patch.Spec.Hold != nil && *patch.Spec.Hold
+}
 
 // retriesIn lists the keys of spec.retries in a merge patch.
 func retriesIn(body []byte) []string {

@@ -9,6 +9,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apiserver/pkg/admission"
@@ -17,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/internal/kinds"
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/render/rulecheck"
 )
@@ -24,6 +26,16 @@ import (
 func isDeclared(window runtime.Object) bool {
 	o, ok := window.(*unstructured.Unstructured)
 	return ok && o.GetLabels()[api.LabelDeclared] != ""
+}
+
+// selects reports whether a stored window, which may be nil, has a selector.
+func selects(window runtime.Object, selector labels.Selector) bool {
+	o, ok := window.(*unstructured.Unstructured)
+	if !ok {
+		return false
+	}
+	w, err := kinds.Decode[api.Window](o)
+	return err == nil && rulecheck.SelectorOf(w).String() == selector.String()
 }
 
 // validateWindow checks what the schema cannot.
@@ -40,6 +52,11 @@ func (p *Plugin) validateWindow(ctx context.Context, a admission.Attributes, w *
 	places := make([]rulecheck.Site, len(known))
 	for i, s := range known {
 		places[i] = rulecheck.Site{Name: s.Name, Labels: s.Labels, TimeZone: s.Spec.TimeZone}
+	}
+	if selector := rulecheck.SelectorOf(w); !selects(a.GetOldObject(), selector) {
+		if text := rulecheck.Typo(selector, places); text != "" {
+			return forbidden(a, fmt.Errorf("it %s (%s)", text, rulecheck.TypoRemedy))
+		}
 	}
 	for _, text := range rulecheck.Window(w, places, time.Now()) {
 		warning.AddWarning(ctx, "", text)

@@ -56,6 +56,10 @@ type Rollout struct {
 	Previous string    `json:"previous,omitempty"` // the release to which an undo goes by default
 	UndoNote string    `json:"undoNote,omitempty"` // which failed releases that skips
 	Since    time.Time `json:"since"`
+	// Generation rises with each order and each halt.
+	Generation int64 `json:"generation,omitempty"`
+	// Failed means that the release has failed at most sites that tried it.
+	Failed bool `json:"failed,omitempty"`
 	// Can are the steps that a person can take now; the board fills it in.
 	Can []string `json:"steps,omitempty"`
 	// Real tells that there is an object to steer. Otherwise these are numbers of a release that goes to all sites at once.
@@ -130,6 +134,8 @@ type Wish struct {
 	Reason string `json:"reason"`
 	// Wave is the one that the person saw when he pressed promote: pressed twice, it lets one wave pass.
 	Wave int `json:"wave"`
+	// Generation is that of the rollout which the person saw. If it has risen since, only a hold takes effect.
+	Generation int64 `json:"generation,omitempty"`
 	// To is the release to go back to.
 	To string `json:"to,omitempty"`
 }

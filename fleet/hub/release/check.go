@@ -44,6 +44,11 @@ type review struct {
 // Check renders a commit as if it were released now, and writes the plan to out or returns everything that is wrong.
 // With keep, it stores the bundles and keeps the rendering for Publish.
 func (p *Publisher) Check(ctx context.Context, sourceName, commit string, tree fs.FS, keep bool, out io.Writer) error {
+	if keep {
+		if err := p.roomForPush(ctx, sourceName); err != nil {
+			return err
+		}
+	}
 	r, err := p.review(ctx, sourceName, commit, tree, p.cfg.Strict, p.cfg.Pins)
 	if err == nil {
 		p.coverRegions(ctx, &r, true, regionsWaitPush)
@@ -68,6 +73,19 @@ func (p *Publisher) Check(ctx context.Context, sourceName, commit string, tree f
 	r.fleet.Files, r.change.tree, r.change.baseTree = nil, nil, nil
 	p.checked = r.checkedCommit
 	return nil
+}
+
+// roomForPush refuses a user's push to a full hub. A commit that the hub has pulled is not to blame, and nobody would
+// send it again: it is accepted, and waits.
+func (p *Publisher) roomForPush(ctx context.Context, sourceName string) error {
+	full := p.cfg.Room()
+	if full == nil {
+		return nil
+	}
+	if src, err := p.cfg.Objects.Source(ctx, sourceName); err == nil && src.Spec.Type != "Hosted" {
+		return nil
+	}
+	return full
 }
 
 // review runs all checks of a push. It stores nothing but what renderer and lookups fetch.
@@ -110,8 +128,12 @@ func (p *Publisher) review(ctx context.Context, sourceName, commit string, tree 
 	if renderer.Shared, err = p.keepOwnSites(ctx, fleet); err != nil {
 		return review{}, err
 	}
+	var vanishing repo.Findings
+	if c.team == "" && len(findings) == 0 {
+		vanishing = p.checkVanishing(ctx, newest, fleet, cohorts)
+	}
 	rendered, more := p.render(ctx, c, fleet, renderer, targets, previous)
-	if err := slices.Concat(findings, ofGuests, more).Sorted().Err(); err != nil {
+	if err := slices.Concat(findings, ofGuests, vanishing, more).Sorted().Err(); err != nil {
 		return review{}, err
 	}
 	if c.team == "" {

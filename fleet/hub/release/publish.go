@@ -64,6 +64,12 @@ func (p *Publisher) Publish(ctx context.Context, sourceName, commit string, out 
 // later step that fails.
 func (p *Publisher) publish(ctx context.Context, tx *desired.Tx, src *api.Source, commit string) error {
 	short := prose.ShortCommit(commit)
+	p.unreleased.Delete(src.Name)
+	if err := p.cfg.Room(); err != nil {
+		err = fmt.Errorf("commit %s waits: %w", short, err)
+		p.unreleased.Store(src.Name, "not released: "+err.Error())
+		return err
+	}
 	signer, err := p.cfg.Repositories.Signer(ctx, src, commit)
 	if err != nil {
 		return err
@@ -181,31 +187,37 @@ func (p *Publisher) renderCommit(ctx context.Context, c *change, fleet *repo.Fle
 	return rendered, catalog.MissingApps(rendered)
 }
 
-// create numbers a release and creates its object. It skips numbers that are taken: the counter of a restored hub may
-// be behind its Release objects.
+// create numbers a release and creates its object. The counter follows the object, so that a failed attempt uses up no
+// number. Numbers that are taken are skipped: after a crash or a restore, the counter is behind the Release objects.
 func (p *Publisher) create(ctx context.Context, rel *api.Release, cohorts cohort.Set, images *pins.Draft) error {
-	for {
-		number, err := p.cfg.Sites.NextRelease(ctx)
-		if err != nil {
-			return err
-		}
-		rel.Name, rel.Spec.Number = assignment.ReleaseName(number), number
-		if err := p.cfg.Catalog.RecordCohorts(ctx, rel.Name, cohorts); err != nil {
-			return err
-		}
-		if !p.cfg.Catalog.Has(rel.Name) { // the record of an existing release must not be replaced
-			if err := images.Record(ctx, rel.Name); err != nil {
-				return err
-			}
-		}
-		switch err := p.cfg.Objects.Create(ctx, objects.Releases, rel); {
-		case err == nil:
-			return nil
-		case !apierrors.IsAlreadyExists(err):
-			return fmt.Errorf("make release %s: %w", rel.Name, err)
-		}
-		p.cfg.Log.Warn("the number of a release is taken", "release", rel.Name)
+	last, err := p.cfg.Sites.LastRelease(ctx)
+	if err != nil {
+		return err
 	}
+	for number := last + 1; ; number++ {
+		rel.Name, rel.Spec.Number = assignment.ReleaseName(number), number
+		switch _, err := p.cfg.Objects.Resource(objects.Releases).Get(ctx, rel.Name, metav1.GetOptions{}); {
+		case err == nil: // its records must not be replaced
+			p.cfg.Log.Warn("the number of a release is taken", "release", rel.Name)
+			continue
+		case !apierrors.IsNotFound(err):
+			return fmt.Errorf("look for release %s: %w", rel.Name, err)
+		}
+		break
+	}
+	if err := p.cfg.Catalog.RecordCohorts(ctx, rel.Name, cohorts); err != nil {
+		return err
+	}
+	if err := images.Record(ctx, rel.Name); err != nil {
+		return err
+	}
+	if err := p.cfg.Objects.Create(ctx, objects.Releases, rel); err != nil {
+		return fmt.Errorf("make release %s: %w", rel.Name, err)
+	}
+	if err := p.cfg.Sites.SkipReleases(ctx, rel.Spec.Number); err != nil {
+		p.cfg.Log.Warn("the counter of releases is behind", "release", rel.Name, "err", err)
+	}
+	return nil
 }
 
 // releaseObject also composes the commit, if the fleet has teams.

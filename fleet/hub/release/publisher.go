@@ -77,19 +77,22 @@ type Config struct {
 	Keys *secrets.Keyring
 	// CheckBinaries is download.Binaries.Check.
 	CheckBinaries func(rendered *render.Result, assigned map[string]map[string]wire.Digest) error
-	Leads         func() bool
-	Audit         auth.Recorder
-	Log           *slog.Logger
+	// Room returns an error if the disk is too full for a release.
+	Room  func() error
+	Leads func() bool
+	Audit auth.Recorder
+	Log   *slog.Logger
 }
 
 // Publisher makes releases. It implements source.Releaser.
 type Publisher struct {
-	cfg       Config
-	wakes     chan struct{}
-	recounts  chan struct{} // of cohorts
-	retention int           // how many of the newest releases stay in any case; 0 means all
-	published atomic.Int64
-	loaded    atomic.Bool // the catalog's index is current
+	cfg        Config
+	wakes      chan struct{}
+	recounts   chan struct{} // of cohorts
+	retention  int           // how many of the newest releases stay in any case; 0 means all
+	published  atomic.Int64
+	unreleased sync.Map    // by source, see Unreleased
+	loaded     atomic.Bool // the catalog's index is current
 
 	changedMu  sync.Mutex
 	changed    map[string]bool // sites to render again
@@ -147,6 +150,13 @@ func (p *Publisher) takeChanged() map[string]bool {
 func (p *Publisher) Newest() string {
 	defer p.cfg.Desired.Lock().Unlock()
 	return p.newest
+}
+
+// Unreleased names the commit of a source that waits for disk space, or returns "".
+func (p *Publisher) Unreleased(source string) string {
+	why, _ := p.unreleased.Load(source)
+	text, _ := why.(string)
+	return text
 }
 
 // Published returns how many releases this process has made.

@@ -75,7 +75,7 @@ func (p *Publisher) checkWindows(ctx context.Context, fleet *repo.Fleet, out io.
 // places returns the sites as they are once a commit is released.
 func (p *Publisher) places(fleet *repo.Fleet) (places []rulecheck.Site) {
 	declared := map[string]bool{}
-	for _, s := range fleet.Sites {
+	for _, s := range slices.Concat(fleet.Sites, fleet.OtherSites) {
 		declared[s.Name] = true
 		places = append(places, rulecheck.Site{Name: s.Name, Labels: s.Labels, TimeZone: s.TimeZone})
 	}

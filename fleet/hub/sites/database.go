@@ -234,12 +234,6 @@ type failedRow struct{ err error }
 
 func (f failedRow) Scan(...any) error { return f.err }
 
-// next counts a counter up. With several processes its row is locked until the commit.
-func (t *tx) next(ctx context.Context, counter string) (n int64, err error) {
-	err = t.row(ctx, `UPDATE counters SET value = value + 1 WHERE name = ? RETURNING value`, counter).Scan(&n)
-	return n, err
-}
-
 // lock locks the version counter until the commit. Every transaction begins with it, so that versions follow the order of
 // commits, and replicas whose batches lock other rows in different orders cannot deadlock.
 func (t *tx) lock(ctx context.Context) error {

@@ -257,12 +257,9 @@ func (s *Store) ForgetVectors(ctx context.Context) error {
 	})
 }
 
-// NextRelease returns the number of the next release. A number that is not used is lost.
-func (s *Store) NextRelease(ctx context.Context) (n int64, err error) {
-	err = s.change(ctx, func(ctx context.Context, t *tx) error {
-		n, err = t.next(ctx, "release")
-		return err
-	})
+// LastRelease returns the highest number that SkipReleases was given.
+func (s *Store) LastRelease(ctx context.Context) (n int64, err error) {
+	err = s.db.row(ctx, `SELECT value FROM counters WHERE name = 'release'`).Scan(&n)
 	return n, err
 }
 

@@ -135,7 +135,7 @@ func CountVerdicts(all []*api.Site, now time.Time) map[wire.TradeState]int {
 	return counts
 }
 
-// SkipReleases makes NextRelease return numbers above last, so that a parent and its regions name a commit alike.
+// SkipReleases makes later releases get numbers above last. A parent and its regions use it to name a commit alike.
 func (s *Store) SkipReleases(ctx context.Context, last int64) error {
 	return s.change(ctx, func(ctx context.Context, t *tx) error {
 		_, err := t.exec(ctx, `UPDATE counters SET value = ? WHERE name = 'release' AND value < ?`, last, last)

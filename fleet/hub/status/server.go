@@ -41,6 +41,10 @@ type Server struct {
 	Images   *siteimages.Index
 	Parent   func() *regionapi.Parent
 	Apps     func() []*api.App // cached; callers must not change them
+	// Room returns an error while the hub's disk has no room for a release.
+	Room func() error
+	// Unreleased names the commit of a source that waits for that room, or returns "". A full hub cannot store that.
+	Unreleased func(source string) string
 }
 
 func (s *Server) serveStatus(r *http.Request, who user.Info) (*hubapi.Status, error) {

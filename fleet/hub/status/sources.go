@@ -10,6 +10,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/hub/access"
+	"github.com/atollhq/atoll/fleet/hub/objects"
 	"github.com/atollhq/atoll/fleet/internal/kinds"
 )
 
@@ -20,11 +21,17 @@ func (s *Server) addCommits(ctx context.Context, st *hubapi.Status, scope access
 	if err != nil {
 		return fmt.Errorf("list the sources: %w", err)
 	}
+	full := s.Room()
 	for i := range sources {
 		source := &sources[i]
 		problem := hubapi.SourceProblem{Source: source.Name, Refused: source.Status.Refused}
 		if source.Status.State == "Failed" {
 			problem.Message = source.Status.Message
+		}
+		if waiting := s.Unreleased(source.Name); full != nil && waiting != "" {
+			problem.Message = waiting
+		} else if full != nil && source.Name == objects.DefaultSource {
+			problem.Message = "no commit can be released: " + full.Error()
 		}
 		visible := !scope.Bounded() || scope.InTeam(source.Name) || scope.Everywhere(access.View)
 		if visible && (problem.Refused != nil || problem.Message != "") {

@@ -22,7 +22,7 @@ func AlwaysFrozen(all []api.Window, sites []Site, now time.Time) (warnings []str
 	var rules []wire.Window
 	var selectors []labels.Selector
 	for i := range all {
-		rule, selector := repo.WindowRule(&all[i]), selectorOf(&all[i])
+		rule, selector := repo.WindowRule(&all[i]), SelectorOf(&all[i])
 		// A freeze that ends, or that names neither days nor times, is meant to cover windows.
 		recurs := rule.LastDay == "" && (len(rule.Days) > 0 || rule.From != "")
 		if (!rule.Freeze || recurs) && (len(sites) > 0 || selector.Empty()) {

@@ -74,11 +74,7 @@ func missedByTypo(selector labels.Selector, sites []Site) string {
 		}
 		wanted := sets.New(term.ValuesUnsorted()...)
 		for _, value := range sets.List(wanted.Difference(known)) {
-			// Short and numbered values, such as de and dk or ring-1 and ring-2, resemble each other by design.
-			if len(value) < 4 || strings.ContainsAny(value, "0123456789") {
-				continue
-			}
-			if near := config.Nearest(value, sets.List(known.Difference(wanted))); near != "" {
+			if near := Misspelt(value, sets.List(known.Difference(wanted))); near != "" {
 				return fmt.Sprintf("names %s=%s, which no site has; did you mean %s?", term.Key(), value, near)
 			}
 		}

@@ -1,6 +1,7 @@
 package rulecheck
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -30,6 +31,7 @@ func TestSelector(t *testing.T) {
 		"region!=nroth":             "did you mean north?",
 		"region in (south,west)":    "",
 		"ring in (ring-1,ring-3)":   "",
+		"ring=ring-3":               "selects no site",
 		"canary":                    "none has the label canary",
 	} {
 		selector, err := labels.Parse(text)
@@ -38,6 +40,10 @@ func TestSelector(t *testing.T) {
 		}
 		if got := Selector(selector, sites); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+		mayBeMeant := slices.Contains([]string{"region=west", "ring=ring-3", "canary"}, text)
+		if got := Typo(selector, sites); (got == "") != (want == "" || mayBeMeant) {
+			t.Errorf("%s: the typo is %q", text, got)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func Window(w *api.Window, sites []Site, now time.Time) (warnings []string) {
 	warn := func(format string, args ...any) {
 		warnings = append(warnings, fmt.Sprintf("%s %s ", w.Spec.Kind, w.Name)+fmt.Sprintf(format, args...))
 	}
-	selector := selectorOf(w)
+	selector := SelectorOf(w)
 	var noZone int
 	for _, site := range sites {
 		if site.TimeZone == "" && selector.Matches(site.Labels) {
@@ -57,7 +57,8 @@ func Window(w *api.Window, sites []Site, now time.Time) (warnings []string) {
 	return warnings
 }
 
-func selectorOf(w *api.Window) labels.Selector {
+// SelectorOf returns the selector of a rule. An invalid one matches nothing.
+func SelectorOf(w *api.Window) labels.Selector {
 	if w.Spec.Selector == nil {
 		return labels.Everything()
 	}

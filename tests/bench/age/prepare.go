@@ -202,10 +202,7 @@ func (h *hub) copyFirstRelease(ctx context.Context, endpoint string, commits []s
 				return db.AppendObjects(ctx, kind, []sites.LogEntry{{Name: name, Body: []byte(copyOf(string(kind)))}})
 			})
 		}
-		writes.Go(func() error {
-			_, err := db.NextRelease(ctx)
-			return err
-		})
 	}
+	writes.Go(func() error { return db.SkipReleases(ctx, int64(len(commits))) })
 	return writes.Wait()
 }

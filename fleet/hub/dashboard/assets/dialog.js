@@ -6,23 +6,23 @@ import { errorBox, icon } from "./parts.js";
 
 export const words = {
   hold: { title: "Hold this rollout", button: "Hold", icon: "pause", explain: "No further site activates the release. Sites that have activated it continue, and assess its health themselves." },
-  resume: { title: "Resume this rollout", button: "Resume", icon: "play", explain: (r) => (r.state === "Undone" ? "Sites get the release again, from the wave in which it was undone." : r.state === "Halted" ? "The rollout continues where it halted. Only new failures can halt it again." : "The rollout continues where it was held.") },
+  resume: { title: "Resume this rollout", button: "Resume", icon: "play", explain: (r) => (r.undo || r.state === "Undone" ? "Sites get the release again, from the wave in which it was undone." : r.state === "Halted" ? "The rollout continues where it halted. Only new failures can halt it again." : "The rollout continues where it was held.") },
   promote: { title: "Let this wave pass", button: "Promote", icon: "next", explain: (r) => (r.wave + 1 < r.waves.length ? `Wave ${r.wave + 2} of ${r.waves.length} begins at once, whatever wave ${r.wave + 1} still waits for.` : "This is the last wave: it passes once its sites have settled. Until then the rollout can still halt.") },
   retry: { title: "Retry this release", button: "Retry", icon: "play", explain: (r) => `Sites that have rolled the release back try it once more, wave by wave and in their windows.${r.state === "Halted" ? " The rollout stays halted for all other sites." : ""}` },
   undo: { title: "Undo this rollout", button: "Undo", icon: "back", danger: true, explain: (r) => `All sites take ${r.owns?.join(", ") ?? "this rollout's apps"} back to an earlier release, at once and without waves.` },
 };
 
-// ask steers a rollout.
-export function ask(step, rollout, releases, done) {
+// ask steers a rollout. The order is for the rollout as it is now, however long the dialog stays open.
+export function ask(step, rollout, { releases, rollouts }, done) {
   const w = words[step];
   const earlier = releases.filter((r) => r.name < rollout.release);
-  const to = step === "undo" ? target(earlier, rollout.previous) : null;
+  const to = step === "undo" ? target(earlier, rollout.previous, (release) => mark(release, rollout, rollouts)) : null;
   askReason({
     ...w, subject: rollout.name, explain: typeof w.explain === "function" ? w.explain(rollout) : w.explain, disabled: step === "undo" && !earlier.length, done,
     fields: to && [h("div", null, h("label", { class: "label", for: "to" }, "Go back to"), earlier.length ? to : h("p", null, "There is no earlier release.")),
       rollout.undoNote ? h("p", { class: "quiet" }, `Default ${rollout.previous}: ${rollout.undoNote}.`) : null],
     check: () => (to && !to.value ? { field: to, message: "Choose the release to go back to." } : null),
-    send: (reason) => call(`/ui/api/rollouts/${encodeURIComponent(rollout.name)}`, { method: "POST", body: { step, reason, wave: rollout.wave, to: to?.value } }),
+    send: (reason) => call(`/ui/api/rollouts/${encodeURIComponent(rollout.name)}`, { method: "POST", body: { step, reason, wave: rollout.wave, generation: rollout.generation, to: to?.value } }),
   });
 }
 
@@ -69,11 +69,18 @@ export function askReason(action) {
 
 // target chooses the release to go back to: the one that was approved before. Where none was, a person has to choose, for the newest may be what has
 // just been halted.
-function target(earlier, previous) {
+function target(earlier, previous, markOf) {
   const known = earlier.some((r) => r.name === previous);
   return h("select", { class: "field", id: "to", name: "to" },
     !previous ? h("option", { value: "", selected: true, disabled: true }, "No release was approved before: choose one") : known ? null : h("option", { value: previous, selected: true }, `${previous} · approved before`),
-    earlier.map((r) => h("option", { value: r.name, selected: r.name === previous }, `${r.name} · ${r.name === previous ? "approved before · " : ""}${r.title}`.slice(0, 80))));
+    earlier.map((r) => h("option", { value: r.name, selected: r.name === previous }, `${r.name} · ${r.name === previous ? "approved before · " : markOf(r.name)}${r.title}`.slice(0, 80))));
+}
+
+// mark says how a release's change of the same apps has ended, if badly. The hub refuses an undo to such a release.
+function mark(release, undone, rollouts) {
+  const same = rollouts.filter((r) => r.release === release && r.apps?.some((app) => undone.apps?.includes(app)));
+  const word = same.map((r) => (r.undo ? "undone" : r.failed ? "failed" : r.haltedByHub && r.hold ? "halted" : r.hold ? "held" : "")).find(Boolean);
+  return word ? `${word} · ` : "";
 }
 
 export function keys() {

@@ -96,10 +96,22 @@ function theme() {
   page?.update?.("theme");
 }
 
+// Only the hub can end the session, because scripts cannot delete its cookie. Until it has, the page must not pretend.
 async function signOut() {
   stop();
-  try { await call("/ui/logout", { method: "POST" }); } catch { /* the page forgets it all the same */ }
+  try {
+    await call("/ui/logout", { method: "POST", signal: AbortSignal.timeout(10000) });
+  } catch (err) {
+    if (err.status !== 401) { stillSignedIn(err); return; }
+  }
   show(null);
+}
+
+function stillSignedIn(err) {
+  app.me = null;
+  shell.replaceChildren(h("main", { id: "main" }, h("h1", { class: "title" }, "You are still signed in"),
+    errorBox({ message: `The hub has not ended your session. ${err.message}`, remedy: "Try again. Before you leave this computer, delete this site's cookies in the browser." }),
+    h("p", null, h("button", { class: "button main", type: "button", data: { act: "sign-out" }, on: { click: signOut } }, "Sign out"))));
 }
 
 function stop() {

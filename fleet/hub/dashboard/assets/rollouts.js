@@ -90,7 +90,7 @@ export function rollout(root, app, { name }) {
     failures.handle(e);
     const step = e.target.closest("button[data-step]")?.dataset.step;
     const r = findRollout(app.board?.rollouts ?? [], name);
-    if (step && r) ask(step, r, app.board.releases);
+    if (step && r) ask(step, r, app.board);
   };
   draw();
   const timer = setInterval(draw, 15000);

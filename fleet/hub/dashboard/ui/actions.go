@@ -102,7 +102,7 @@ func (b *Backend) Steer(ctx context.Context, token, rollout string, request dash
 	if err != nil {
 		return err
 	}
-	spec := hubapi.Steering{Reason: request.Reason}
+	spec := hubapi.Steering{Reason: request.Reason, Generation: request.Generation}
 	switch request.Step {
 	case dashboard.StepHold:
 		spec.Hold = new(true)
@@ -122,7 +122,7 @@ func (b *Backend) Steer(ctx context.Context, token, rollout string, request dash
 	case dashboard.StepRetry:
 		spec.Retries = map[string]metav1.Time{api.RetryAll: metav1.Now()}
 	}
-	body, err := json.Marshal(hubapi.RolloutPatch{Spec: spec})
+	body, err := json.Marshal(spec.Patch())
 	if err != nil {
 		return err
 	}

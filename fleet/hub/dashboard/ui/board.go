@@ -233,6 +233,7 @@ func rolloutView(r *api.Rollout) dashboard.Rollout {
 		Totals: countsView(st.Totals), Team: r.Labels[api.LabelTeam],
 		HaltAt: st.HaltAt, Failures: st.Failures, Hold: r.Spec.Hold, Undo: r.Spec.Undo, Reason: r.Spec.Reason, By: st.By, Override: r.Spec.Override,
 		Previous: st.DefaultUndo(), UndoNote: st.UndoNote, Since: r.CreationTimestamp.UTC(), Real: assignment.MadeByHub(r),
+		Generation: r.Generation, Failed: st.Failure() != "",
 		Replaced: st.Replaced, Empty: r.Labels[assignment.LabelEmptyRelease] != "",
 	}
 	out.Owns = assignment.RemainingApps(r)

@@ -37,19 +37,14 @@ func (c *Catalog) Cohorts(ctx context.Context, release string) (cohort.Set, erro
 	return all, nil
 }
 
-// RecordCohorts stores the cohorts of a release before its object is created. An existing row is kept, because the
-// name may turn out to be taken.
+// RecordCohorts stores the cohorts of a release before its object is created. An existing row is from an attempt that
+// failed.
 func (c *Catalog) RecordCohorts(ctx context.Context, release string, all cohort.Set) error {
 	specs := map[string]api.CohortSpec{}
 	for _, c := range all {
 		specs[c.Name] = c.Spec
 	}
-	err := c.cfg.Sites.ChangeObject(ctx, kindCohorts, release, func(old []byte) ([]byte, error) {
-		if old != nil {
-			return old, nil
-		}
-		return json.Marshal(specs)
-	})
+	err := c.cfg.Sites.ChangeObject(ctx, kindCohorts, release, func([]byte) ([]byte, error) { return json.Marshal(specs) })
 	if err != nil {
 		return fmt.Errorf("note the cohorts of %s: %w", release, err)
 	}
