@@ -93,7 +93,7 @@ func TestSteerRollout(t *testing.T) {
 func TestSteeringOfStoppedRollouts(t *testing.T) {
 	for _, row := range []struct{ command, said, patch string }{
 		{"promote r-000003", "it stays Held; once it is resumed, wave 1 passes", `"promote":1`},
-		{"undo --to r-000002 r-000003", "Warning: the rollout of r-000002 was held or halted", `"undo":"r-000002"`},
+		{"undo --to r-000002 --yes --generation 4 r-000003", "roll back to r-000002", `{"generation":4,"annotations":{"fleet.atoll.dev/undo-anyway":"r-000002"}}`},
 	} {
 		kubeconfig, patches := rolloutHub(t, map[string]string{"r-000002": "Held", "r-000003": "Held"})
 		code, out, errs := call(t, strings.Fields("fleet rollout "+row.command+" -m why --kubeconfig "+kubeconfig)...)

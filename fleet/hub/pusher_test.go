@@ -1,6 +1,7 @@
 package hub_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,6 +28,10 @@ func TestReleaseByTheReconcilerNamesThePusher(t *testing.T) {
 	c := fleetClone(t, "late-pusher")
 	c.commit("late", map[string]string{"README.md": "released by the reconciler"})
 	commit := strings.TrimSpace(c.git("rev-parse", "HEAD"))
+	last, err := shared.hub.Sites().LastRelease(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	allow := refuseWrites(t, "objects", "NEW.kind = 'cohorts'")
 	defer allow()
 	if out := c.git("push", "hub", "main"); !strings.Contains(out, "accepted, but not released yet") {
@@ -49,8 +54,8 @@ func TestReleaseByTheReconcilerNamesThePusher(t *testing.T) {
 		}
 		return "the commit has no release"
 	})
-	if pushedBy != "late-pusher" {
-		t.Fatalf("%s was pushed by %q", name, pushedBy)
+	if pushedBy != "late-pusher" || name != fmt.Sprintf("r-%06d", last+1) {
+		t.Fatalf("%s, after release %d, was pushed by %q", name, last, pushedBy)
 	}
 	eventually(t, "the audit log", func() string {
 		log, err := os.ReadFile(filepath.Join(shared.dir, "audit-fleet.log"))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atollhq/atoll/fleet/api"
 )
@@ -19,7 +20,8 @@ func TestUndoSkipsAReleaseThatFailedEverywhere(t *testing.T) {
 		settled.Sites = count
 		eventually(t, name+" settles", func() string {
 			r := getRollout(t, name)
-			if r.Spec.Hold && r.Status.State == api.RolloutHalted { // only a resume approves such a release
+			// Only a resume approves such a release. Sites that got it in the second of its approval would count as late.
+			if r.Spec.Hold && r.Status.State == api.RolloutHalted && time.Since(r.Status.Since.Time) > 2*time.Second {
 				steer(t, name, map[string]any{"hold": false})
 			}
 			if st := r.Status; st.Totals != settled || st.State != api.RolloutDone {
