@@ -2,7 +2,7 @@
 # Installs a node or a hub of atoll as a service on this machine, or upgrades it in place.
 #
 # Usage: curl -sfL https://HUB/install.sh | sudo INSTALL_ATOLL_URL=https://HUB sh -
-#   curl -sfL https://HUB/install.sh | ATOLL_URL=https://SERVER:6443 ATOLL_TOKEN=... sh -       (an agent)
+#   { echo export ATOLL_TOKEN=...; curl -sfL https://HUB/install.sh; } | sudo sh -s - agent     (sudo would log a token among its arguments)
 #   curl -sfL https://HUB/install.sh | sh -s - server --tls-san shop.example                    (with flags)
 #   sudo INSTALL_ATOLL_LOCAL_FILE=./atoll-linux-amd64 sh install.sh hub --url https://hub.example   (a hub)
 #
@@ -1154,7 +1154,7 @@ EOF
 
 main() {
     umask 022
-    [ "$(id -u)" = 0 ] || fatal "this needs root" "pipe it into 'sudo sh -' instead, with the variables after sudo: curl -sfL ... | sudo ATOLL_TOKEN=... sh -"
+    [ "$(id -u)" = 0 ] || fatal "this needs root" "pipe it into 'sudo sh -' instead, with a token before the script, where sudo does not log it: { echo export ATOLL_TOKEN=...; curl -sfL ...; } | sudo sh -"
     check_variables
     read_settings "$@"
     check_environment

@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/link/siterekey"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 )
@@ -188,7 +189,8 @@ func printToken(w, hints io.Writer, made addedSite) error {
 	if strings.Contains(script, "[") { // a shell takes an IPv6 address for a pattern, and zsh refuses one without a match
 		script = "'" + script + "'"
 	}
-	fmt.Fprintf(hints, "\n   curl -fsSL --cacert hub-ca.crt %s | sudo %s=%s %s\n\n", script, variable, token, installerCall(made.Settings))
+	// sudo logs its arguments and the variables that it is given, so the token travels with the script.
+	fmt.Fprintf(hints, "\n   { echo export %s=%s; curl -fsSL --cacert hub-ca.crt %s; } | sudo %s\n\n", variable, token, script, installerCall(made.Settings))
 	printUnclear(hints, made.Settings)
 	if made.Site == "" {
 		fmt.Fprintf(hints, "Sites get names such as %s-7k2m-9xqd. To choose one, add ATOLL_HUB_SITE=store-0421 after sudo, on every node of that site.\n",
@@ -320,7 +322,7 @@ func siteShow(s Streams) *cli.Command {
 				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 				fmt.Fprintln(tw, "APP\tSTATE\tBUNDLE\tIMAGES\tOBJECTS\tSINCE\tWHY")
 				for _, a := range d.Apps {
-					fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n", a.Name, a.State, a.Bundle.Short(), imageTags(d.Images[a.Name]), a.Objects, a.Since.Format(time.RFC3339), a.Text)
+					printable.Rowf(tw, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n", a.Name, a.State, a.Bundle.Short(), imageTags(d.Images[a.Name]), a.Objects, a.Since.Format(time.RFC3339), a.Text)
 				}
 				if err := tw.Flush(); err != nil {
 					return err
@@ -356,7 +358,7 @@ func siteWaiting(s Streams) *cli.Command {
 				tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 				fmt.Fprintln(tw, "CODE\tREQUESTED NAME\tNODE\tFROM\tSINCE\tAPPROVED AS\tNOTE\tHARDWARE")
 				for _, x := range list {
-					fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Wish, x.Node, x.From, x.Since.Format(time.RFC3339), x.Site, x.Note, x.Hardware)
+					printable.Rowf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", x.ID, x.Wish, x.Node, x.From, x.Since.Format(time.RFC3339), x.Site, x.Note, x.Hardware)
 				}
 				return tw.Flush()
 			})

@@ -34,7 +34,7 @@ func TestTokenOfAGroupForBlankBoxes(t *testing.T) {
 	if err := printToken(&out, &people, made); err != nil || out.String() != text+"\n" {
 		t.Errorf("printed %q, %v", out.String(), err)
 	}
-	if !strings.Contains(people.String(), "curl -fsSL --cacert hub-ca.crt https://hub.example/install.sh | sudo ATOLL_TOKEN="+text+" sh -") || !strings.Contains(people.String(), "south-") {
+	if !strings.Contains(people.String(), "{ echo export ATOLL_TOKEN="+text+"; curl -fsSL --cacert hub-ca.crt https://hub.example/install.sh; } | sudo sh -") || !strings.Contains(people.String(), "south-") {
 		t.Errorf("the line:\n%s", people.String())
 	}
 	if text, err := newSiteToken(&hubapi.NewToken{Site: "a.long.name"}, 0); text != "" || err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation/sitetoken"
@@ -81,7 +82,7 @@ func loadNode(start *diskStart, role config.Role, s Streams) (*node.Node, error)
 	if err := start.create(loaded.Config); err != nil {
 		return nil, err
 	}
-	out, err := logOutput(loaded.Config, s.Err)
+	out, err := logOutput(loaded.Config, printable.Raw(s.Err))
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +128,7 @@ func checkTokens(role config.Role, cfg config.Config) error {
 			}
 			if role == config.Server && token.OfAgents() {
 				return remedy.Wrap(errors.New("the token is for agents, and this is a server"),
-					"to make this node an agent, run the installer with that argument: `curl -sfL .../install.sh | sudo ATOLL_TOKEN=... sh -s - agent`; to make it a server, give it the token that `sudo atoll token site` prints on a server")
+					"to make this node an agent, run the installer with that argument: `... | sudo sh -s - agent`; to make it a server, give it the token that `sudo atoll token site` prints on a server")
 			}
 			continue
 		}

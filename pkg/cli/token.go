@@ -16,6 +16,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
@@ -125,7 +126,7 @@ func tokenList(s Streams) *cli.Command {
 						expires += " (expired)"
 					}
 				}
-				fmt.Fprintf(tw, "%s\t%s\t%s\n", t.ID, expires, t.Description)
+				printable.Rowf(tw, "%s\t%s\t%s\n", t.ID, expires, t.Description)
 			}
 			return tw.Flush()
 		},
@@ -165,7 +166,7 @@ func tokenGenerate(s Streams) *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "site", Usage: "name of the site: lower-case letters, digits and dashes"},
 			&cli.IntFlag{Name: "servers", Usage: "number of servers in the site: 1, 3 or 5", Value: 3},
-			&cli.DurationFlag{Name: "ttl", Usage: "how long the token can form or join the site; 0 never expires. Renew it on a server with atoll token site"},
+			&cli.DurationFlag{Name: "ttl", Usage: "how long the token can form or join the site; with 0, until a week after its last server has joined. Renew it on a server with atoll token site"},
 		},
 		Action: func(c *cli.Context) error {
 			if !c.IsSet("site") {
@@ -177,7 +178,7 @@ func tokenGenerate(s Streams) *cli.Command {
 			}
 			var expires time.Time
 			if ttl := c.Duration("ttl"); ttl < 0 || ttl > 0 && ttl < time.Hour {
-				return argument.Wrong(remedy.Wrap(fmt.Errorf("%s is no lifetime for a site token, which counts in hours", ttl), "give at least 1h, or 0 for a token that does not expire"))
+				return argument.Wrong(remedy.Wrap(fmt.Errorf("%s is no lifetime for a site token, which counts in hours", ttl), "give at least 1h, or 0 for a token without a fixed end"))
 			} else if ttl > 0 {
 				expires = time.Now().Add(ttl)
 			}
@@ -197,8 +198,8 @@ const renewFor = 24 * time.Hour
 func tokenSite(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "site",
-		Usage:       "print the token with which more nodes join this site, renewed if it has expired",
-		Description: "Examples:\n\n   sudo atoll token site\n   sudo atoll token site --ttl 2h",
+		Usage:       "print the token with which more nodes join this site",
+		Description: "The token is renewed, because the one that formed the site stops admitting servers after a week.\n\nExamples:\n\n   sudo atoll token site\n   sudo atoll token site --ttl 2h",
 		Flags: append([]cli.Flag{
 			&cli.DurationFlag{Name: "ttl", Usage: "minimum remaining lifetime of the token", Value: renewFor},
 		}, config.FlagsNamed("data-dir")...),

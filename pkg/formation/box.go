@@ -357,6 +357,9 @@ func (b *Box) startOver() error {
 	if err := atomicfile.Write(fencedFile(b.DataDir), nil, 0o600); err != nil {
 		return err
 	}
+	if err := b.keepPass(b.makePass()); err != nil { // while it has the site's keys
+		return err
+	}
 	if err := b.Wipe(); err != nil {
 		return err
 	}

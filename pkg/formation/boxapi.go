@@ -71,6 +71,9 @@ type (
 		Wait       string                   `json:"wait,omitempty"`
 		Try        string                   `json:"try,omitempty"`
 		Spare      bool                     `json:"spare,omitempty"`
+		// Open tells that the token still admits servers as it is. Pass is for a box that may have to wait for months.
+		Open bool   `json:"open,omitempty"`
+		Pass string `json:"pass,omitempty"`
 	}
 	// siteFacts is what an agent needs to join like any other.
 	siteFacts struct {
@@ -282,9 +285,13 @@ func (b *Box) handleSeat(r *http.Request) (any, error) {
 	for _, m := range seat.Members {
 		named = append(named, m.Box)
 	}
+	pass := ""
+	if seat.Spare {
+		pass = b.makePass()
+	}
 	return seatAnswer{
 		Granted: seat.Granted, Group: self.Group(), Supersedes: self.Supersedes, Had: self.Had, Members: seat.Members, Ask: seat.Ask, Known: b.known(named...),
-		Wait: seat.Wait, Try: seat.Try, Spare: seat.Spare,
+		Wait: seat.Wait, Try: seat.Try, Spare: seat.Spare, Open: b.doorLeft() > 0, Pass: pass,
 	}, nil
 }
 
@@ -318,20 +325,7 @@ func AgentRenewalKey(dataDir string) (key []byte, rotated bool, err error) {
 	return key, true, err
 }
 
-// admit tells whether a box may join that was no part of the site so far. Who asks has the site's token; it may have expired.
-func (b *Box) admit(r *http.Request) error {
-	now := b.Clock.Read().Effective
-	if b.Token.CheckTime(now) == nil {
-		return nil
-	}
-	key, err := RenewalKey(b.DataDir)
-	if err != nil {
-		return notReady(err)
-	}
-	return b.Token.Admits(now, r.Header.Get(renewalHeader), key)
-}
-
-// admitAgent is admit for agents.
+// admitAgent is admit for agents, to whom a token never closes.
 func (b *Box) admitAgent(r *http.Request) error {
 	key, rotated, err := AgentRenewalKey(b.DataDir)
 	if err != nil {
@@ -499,9 +493,7 @@ func (c *boxClient) call(ctx context.Context, box, method, path string, body, an
 	if err != nil {
 		return err
 	}
-	if renewal := c.box.Token.Renewal(); renewal != "" {
-		request.Header.Set(renewalHeader, renewal)
-	}
+	c.box.showRenewals(request.Header)
 	response, err := c.http.Do(request)
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) {

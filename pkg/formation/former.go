@@ -45,6 +45,7 @@ func (b *Box) form(ctx context.Context, ready func()) error {
 	defer cancel()
 	wg.Go(func() { b.keepAskingHints(hints) })
 	wg.Go(func() { b.keepAskingClones(hints) })
+	wg.Go(func() { b.closeDoor(hints) })
 	for {
 		b.exchangeAll(ctx)
 		before := b.now()
@@ -201,6 +202,9 @@ func (b *Box) become(r forming.Record) error {
 
 // commit makes this box a member. What servers share is on its disk before.
 func (b *Box) commit(ctx context.Context, d forming.Decision) error {
+	if err := b.setDoor(openFor); err != nil {
+		return err
+	}
 	if len(d.CopyFrom) == 0 { // we proposed
 		if _, err := b.Shared(); err != nil {
 			return fmt.Errorf("make what servers share: %w", err)
@@ -252,12 +256,22 @@ func (b *Box) join(ctx context.Context, d forming.Decision) error {
 			answer.Wait = "the site has no leader at the moment"
 		}
 		b.wait(answer.Wait, answer.Try)
+		if err := b.keepPass(answer.Pass); err != nil {
+			return err
+		}
 		if answer.Spare && !b.isSpare() {
 			return atomicfile.Write(spareFile(b.DataDir), []byte(b.Name+"\n"), 0o600)
 		}
 		return nil
 	}
 	if err := b.copyShared(ctx, d.Via); err != nil {
+		return err
+	}
+	var left time.Duration
+	if answer.Open {
+		left = openFor
+	}
+	if err := b.setDoor(left); err != nil {
 		return err
 	}
 	self := b.now()

@@ -40,7 +40,7 @@ func newDebianNode(t *testing.T, servers string) *debianNode {
 	noError(t, err)
 	s.token = strings.TrimSpace(token)
 
-	d := &debianNode{shop: s, line: regexp.MustCompile(`curl .*install.sh.*`).FindString(hints)}
+	d := &debianNode{shop: s, line: regexp.MustCompile(`\{ echo .*install.sh.*`).FindString(hints)}
 	cache, dir := filepath.Join(root, "out", "vm"), t.TempDir()
 	d.host, err = vm.Prepare(t.Context(), cache)
 	noError(t, err)

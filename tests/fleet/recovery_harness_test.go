@@ -130,7 +130,7 @@ func (c *chain) burn(n *lab.Node) {
 func (c *chain) tokenOf(args ...string) string {
 	c.t.Helper()
 	_, printed, err := c.hub.try(slices.Concat([]string{"fleet", "site"}, args, []string{"--key", c.key, "--timeout", "1s"})...)
-	token := regexp.MustCompile(`ATOLL_TOKEN=(\S+)`).FindStringSubmatch(printed)
+	token := regexp.MustCompile(`ATOLL_TOKEN=(\S+);`).FindStringSubmatch(printed)
 	if err == nil || token == nil {
 		c.t.Fatalf("%v: %v\n%s", args, err, printed)
 	}

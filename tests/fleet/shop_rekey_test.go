@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atollhq/atoll/pkg/formation/sitetoken"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -121,9 +122,14 @@ func TestShopRekeyAtTheSite(t *testing.T) {
 		}
 		return nil
 	})
-	token := s.on(survivors[0], "token", "site")
+	siteToken := func() sitetoken.Token {
+		token, err := sitetoken.Parse(s.on(survivors[0], "token", "site"))
+		noError(t, err)
+		return token.Original()
+	}
+	token := siteToken()
 	s.startRekey(admin, "--without", stolen.Hostname(), "--reason", "stolen", "--code", code[1])()
-	if s.on(survivors[0], "token", "site") != token {
+	if siteToken() != token {
 		t.Error("the confirmation has rekeyed the site again")
 	}
 	s.wantRekeyed(disk, survivors)

@@ -91,7 +91,7 @@ func (s *shop) awaitTLS(address netip.Addr, config *tls.Config) {
 	})
 }
 
-var installCommand = regexp.MustCompile(`ATOLL_TOKEN=(\S+) sh -(?:s - server(.*))?\n`)
+var installCommand = regexp.MustCompile(`ATOLL_TOKEN=(\S+); .* sudo sh -(?:s - server(.*))?\n`)
 
 // installAsPrinted gives blank nodes only what an install command sets, and switches them on.
 func (s *shop) installAsPrinted(printed string, nodes ...*lab.Node) {

@@ -31,6 +31,7 @@ func TestRules(t *testing.T) {
 		{"package variables do not change", changingVariables},
 		{"waits and retries use internal/retry", privateRetries},
 		{"no machine in the text", machineNames},
+		{"no command gives sudo a secret", secretsAfterSudo},
 		{"replace only pins", forks},
 		{"modules are explained", unexplainedModules},
 		{"scripts can be run and say how", badScripts},

@@ -7,7 +7,7 @@
 // The secret itself never leaves the box. What is used on the network are keys derived from it (HKDF-SHA256); all fields of the token go
 // into them, so two tokens that differ in anything are two sites that learn nothing of each other.
 //
-// A token that has expired is renewed by a server of the site: atoll1.shop-0421.3.<expired>.<secret>.<until>.<proof>.<check> is still the same token
+// A token that has expired or closed is renewed by a server of the site: atoll1.shop-0421.3.<expired>.<secret>.<until>.<proof>.<check> is still the same token
 // to all boxes, and only servers can make the proof.
 //
 // Agents are given another form, atoll1.shop-0421.agent.0.<keys>.<check>, which is made from the token and not the other way round: who has it finds the site
@@ -24,6 +24,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -86,12 +87,22 @@ func Generate(site string, servers int, expires time.Time) (Token, error) {
 	}
 	raw := make([]byte, secretBytes)
 	_, _ = rand.Read(raw) // never fails
-	t := Token{site: site, servers: servers, secret: coding.EncodeToString(raw)}
+	t := Token{site: site, servers: servers, secret: closing(raw)}
 	if !expires.IsZero() {
 		t.expires = expires.UTC().Truncate(time.Hour)
 	}
 	return t, nil
 }
+
+// closing encodes a secret with the mark that Closes reads. 128 bits leave two bits of the last character unused, which
+// decoders ignore. So releases that do not know the mark take the token, and derive the same keys from it.
+func closing(secret []byte) string {
+	const mark = 0b01 << 6
+	return coding.EncodeToString(append(slices.Clone(secret), mark))[:coding.EncodedLen(secretBytes)]
+}
+
+// Closes tells that a site which is set up admits further servers only with a renewal. Tokens made up to 0.6 do not close.
+func (t Token) Closes() bool { return t.servers > 0 && t.secret == closing(t.raw()) }
 
 func checkServers(n int) error {
 	switch {

@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/pkg/node/layout"
 	"github.com/atollhq/atoll/pkg/security/pki"
 	"github.com/atollhq/atoll/pkg/security/rekey"
+	"github.com/atollhq/atoll/pkg/version"
 )
 
 // Server reads and writes the credentials of one server.
@@ -117,13 +118,13 @@ func (s Server) replaceSiteToken() error {
 }
 
 // SiteToken returns the token with which servers join the site of the server with this data directory. The token is
-// renewed if it would expire within validFor.
+// renewed if it closes, or would expire within validFor.
 func SiteToken(dataDir string, validFor time.Duration) (string, error) {
 	token, err := savedSiteToken(dataDir)
 	if err != nil {
 		return "", err
 	}
-	if until := time.Now().Add(validFor); token.CheckTime(until) != nil {
+	if until := siteTime(dataDir).Add(validFor); token.Closes() || token.CheckTime(until) != nil {
 		key, err := formation.RenewalKey(dataDir)
 		if err != nil {
 			return "", err
@@ -143,10 +144,15 @@ func AgentToken(dataDir string, validFor time.Duration) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if until := time.Now().Add(validFor); rotated || token.CheckTime(until) != nil {
+	if until := siteTime(dataDir).Add(validFor); rotated || token.CheckTime(until) != nil {
 		token = token.Renew(until, key)
 	}
 	return token.Agents().Full(), nil
+}
+
+// siteTime is the time by which servers judge a renewal. On a machine whose clock is behind, it is later than that clock.
+func siteTime(dataDir string) time.Time {
+	return pki.NewClock(dataDir, version.BuiltAt()).Read().Effective
 }
 
 func savedSiteToken(dataDir string) (sitetoken.Token, error) {
