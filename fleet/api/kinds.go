@@ -93,6 +93,8 @@ type SourceStatus struct {
 	SignedBy string `json:"signedBy,omitempty"`
 	// Refused is the last pushed or pulled commit, if the hub did not accept it.
 	Refused *RefusedCommit `json:"refused,omitempty"`
+	// Withheld is the last pulled commit that the hub left out because it holds a secret.
+	Withheld *RefusedCommit `json:"withheld,omitempty"`
 	// CommitStatus records the statuses for the Git host.
 	CommitStatus *CommitStatusReport `json:"commitStatus,omitempty"`
 }

@@ -1674,6 +1674,11 @@ func (in *SourceStatus) DeepCopyInto(out *SourceStatus) {
 		*out = new(RefusedCommit)
 		(*in).DeepCopyInto(*out)
 	}
+	if in.Withheld != nil {
+		in, out := &in.Withheld, &out.Withheld
+		*out = new(RefusedCommit)
+		(*in).DeepCopyInto(*out)
+	}
 	if in.CommitStatus != nil {
 		in, out := &in.CommitStatus, &out.CommitStatus
 		*out = new(CommitStatusReport)

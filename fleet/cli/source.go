@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/plaintext"
+	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -76,6 +77,9 @@ func sourceRow(source api.Source) []any {
 	message := wire.OneLine(source.Status.Message)
 	if report := source.Status.CommitStatus; report != nil && report.Message != "" {
 		message = strings.TrimPrefix(message+"; commit statuses are not posted: "+repo.Printable(report.Message), "; ")
+	}
+	if w := source.Status.Withheld; w != nil {
+		message = strings.TrimPrefix(message+"; commit "+prose.ShortCommit(w.Commit)+" is withheld: "+w.Reason, "; ")
 	}
 	return []any{source.Name, source.Spec.Type, cmp.Or(source.Status.State, "-"), signer, message}
 }

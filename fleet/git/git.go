@@ -92,8 +92,10 @@ type Push struct {
 
 	pulled  bool          // from a remote, whose history is not ours to judge
 	shallow plumbing.Hash // a commit that was pulled without its parents; zero if there is none
+	follows bool          // shallow descends from the branch's old commit, by the history that was refused
 
 	objects storer.EncodedObjectStorer // of the repository and the push; set for PreReceive
+	stored  storer.EncodedObjectStorer // of the repository alone; set for PreReceive
 }
 
 // Has tells whether an option was given.

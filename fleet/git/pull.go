@@ -74,8 +74,30 @@ func (s *Server) Pull(ctx context.Context, name string, remote Remote, out io.Wr
 		return commit, false, nil
 	}
 	defer q.remove()
-	err = s.apply(ctx, push, q, out)
+	if err = s.apply(ctx, push, q, out); errors.Is(err, ErrHistory) {
+		return s.pullHead(ctx, remote, push, q, out)
+	}
 	return commit, err == nil, err
+}
+
+// pullHead takes the newest commit of a pull whose history a hook has refused. That history stays in its quarantine.
+func (s *Server) pullHead(ctx context.Context, remote Remote, refused Push, history *quarantine, out io.Writer) (commit string, changed bool, err error) {
+	push, q, err := s.fetch(ctx, refused.Repo, remote, true)
+	if err != nil {
+		return "", false, err
+	}
+	if q != nil {
+		defer q.remove()
+	}
+	u := push.Updates[0]
+	if u != refused.Updates[0] {
+		return "", false, fmt.Errorf("%w: the branch has moved during the pull", ErrUnreachable)
+	}
+	refused.objects = history.objects()
+	if push.follows, err = refused.FastForwards(u); err == nil {
+		err = s.apply(ctx, push, q, out)
+	}
+	return u.New, err == nil, err
 }
 
 // contentError means that a remote sent a pack that is too large, incomplete or holds what the checks refuse.

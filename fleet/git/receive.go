@@ -17,6 +17,7 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/object"
 
 	"github.com/atollhq/atoll/internal/atomicfile"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -153,7 +154,7 @@ func newTerminal(w http.ResponseWriter, caps map[string]string) (*terminal, func
 	_ = control.EnableFullDuplex() // HTTP/2 has it anyway
 	t := &terminal{
 		report: func(text string) { _, _ = band{to: p, channel: 1}.Write([]byte(text)) }, // an error stays in p, and there is nobody to tell
-		out:    band{to: p, channel: 2, done: func() { _ = control.Flush() }},
+		out:    printable.NewWriter(band{to: p, channel: 2, done: func() { _ = control.Flush() }}),
 	}
 	return t, p.flush
 }
@@ -194,12 +195,7 @@ func oneLine(err error) string {
 	if len(text) > 300 {
 		text = text[:300] + "..."
 	}
-	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f {
-			return '?'
-		}
-		return r
-	}, strings.ToValidUTF8(text, "?"))
+	return printable.Line(text)
 }
 
 // takePack brings the pack of a push into quarantine. A push that only deletes has none, and the result is nil.
@@ -238,7 +234,7 @@ func (s *Server) apply(ctx context.Context, push Push, q *quarantine, out io.Wri
 		return overLimit
 	}
 	if hook := s.cfg.Hooks.PreReceive; hook != nil {
-		push.objects = objects
+		push.objects, push.stored = objects, repo.objects
 		tree := func(hash string) (fs.FS, error) { return openTree(objects, plumbing.NewHash(hash), s.cfg.Limits) }
 		if err := hook(ctx, push, tree, out); err != nil {
 			return err

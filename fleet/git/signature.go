@@ -44,6 +44,9 @@ func readSignature(objects storer.EncodedObjectStorer, hash string) (signature, 
 // FastForwards reports whether the old commit of an update is an ancestor of the new one. History that was not pulled
 // proves nothing, so a gap in it gives false. Only PreReceive may call it.
 func (p Push) FastForwards(u Update) (bool, error) {
+	if p.follows {
+		return true, nil
+	}
 	old := plumbing.NewHash(u.Old)
 	queue, seen := []plumbing.Hash{plumbing.NewHash(u.New)}, map[plumbing.Hash]bool{}
 	for ; len(queue) > 0; queue = queue[1:] {

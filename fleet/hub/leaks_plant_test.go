@@ -53,7 +53,7 @@ func awaitText(t *testing.T, what, want string, read func() string) {
 
 // plantInArchive must come first: the hub fetches only the fleet's own Source as an archive, and not if it has teams.
 func plantInArchive(t *testing.T) {
-	address := shared.echo.secure.URL + "/broken.tgz?token=" + mark(inSourceURL+" of an archive")
+	address := shared.echo.secure.URL + "/broken.tgz?v=" + mark(inSourceURL+" of an archive") // a name that the hub takes for harmless
 	storeSecret(t, "echo", "fleet.atoll.dev/host", map[string]string{
 		"host": shared.echo.host(), "ca.crt": shared.echo.ca, "username": "fleet", "password": mark("host password"), "images": "true", "teams": "*",
 	})
@@ -141,10 +141,6 @@ func plantInSources(t *testing.T) (names []string) {
 	for name, spec := range map[string]api.SourceSpec{
 		"refused": {Type: "Git", URL: at("", "/a.git"), SecretRef: "login", WebhookSecretRef: "webhook"},
 		"broken":  {Type: "Git", URL: at("", "/broken.git"), SecretRef: "login"},
-		"user":    {Type: "Git", URL: at(mark(inSourceURL+" user")+"@", "/a.git"), SecretRef: "ca"},
-		"login":   {Type: "Git", URL: at("hub:"+mark(inSourceURL+" password")+"@", "/broken.git"), SecretRef: "ca"},
-		"query":   {Type: "Git", URL: at("", "/a.git?private_token="+mark(inSourceURL+" query")), SecretRef: "ca"},
-		"scheme":  {Type: "Git", URL: "git://hub:" + mark(inSourceURL+" of another scheme") + "@" + shared.echo.host() + "/a.git"},
 		"ssh":     {Type: "Git", URL: "ssh://git@" + shared.echo.host() + "/a.git", SecretRef: "key"},
 		"signed":  {Type: "Git", URL: at("", "/a.git"), SecretRef: "login", Verify: &api.SourceVerify{SecretRef: "signers"}},
 	} {
@@ -154,7 +150,19 @@ func plantInSources(t *testing.T) (names []string) {
 	for _, name := range names {
 		awaitSource(t, name, "Failed", "", "")
 	}
-	shared.echo.await(t, "Git password", inSourceURL+" user", inSourceURL+" password", inSourceURL+" query")
+	shared.echo.await(t, "Git password")
+	for _, address := range []string{
+		at(mark(inSourceURL+" user")+"@", "/a.git"), at("hub:"+mark(inSourceURL+" password")+"@", "/a.git"),
+		at("", "/a.git?private_token="+mark(inSourceURL+" query")), "git://hub:" + mark(inSourceURL+" of another scheme") + "@" + shared.echo.host() + "/a.git",
+	} {
+		code, refusal := call(t, shared.http, "", http.MethodPost, sourcesPath, api.Source{
+			TypeMeta:   metav1.TypeMeta{APIVersion: api.GroupVersion.String(), Kind: "Source"},
+			ObjectMeta: metav1.ObjectMeta{Name: "with-login"}, Spec: api.SourceSpec{Type: "Git", URL: address},
+		})
+		if search(t, "the refusal of a Source", refusal); code != http.StatusUnprocessableEntity {
+			t.Errorf("a Source with a secret in its URL gets %d", code)
+		}
+	}
 	_, body := call(t, shared.nobody, "wrong", http.MethodPost, "/v1/webhooks/refused", "{}")
 	search(t, "the answer to a webhook", body)
 	return names

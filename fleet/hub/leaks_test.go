@@ -114,7 +114,7 @@ func (r reader) maySee(path string) (places []string) {
 	case strings.HasPrefix(path, "/api/v1/secrets") && r.token.User == "root":
 		return []string{""}
 	case strings.HasPrefix(path, fleetPath+"sources"):
-		places = append(places, inSourceURL)
+		places = append(places, inSourceURL+" of an archive")
 	case strings.HasPrefix(path, fleetPath+"receivers"):
 		places = append(places, inReceiverURL)
 	}

@@ -86,6 +86,7 @@ func TestSecretsReachTheirSitesAlone(t *testing.T) {
 	if out, err := c.try("push", "hub", "main"); err == nil || !strings.Contains(out, "stringData.pin") {
 		t.Errorf("a clear value beside an encrypted one: %v\n%s", err, out)
 	}
+	c.git("reset", "-q", "--soft", "HEAD~")
 	c.commit("encrypted", map[string]string{"keys/till.yaml": encrypt("keys/till.yaml", key.Recipient)})
 	release := between(c.git("push", "hub", "main"), "Release ", "\n")
 	awaitRelease(t, "vault-a", release)

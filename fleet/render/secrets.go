@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/fleet/render/repo"
@@ -24,7 +25,7 @@ type secretPattern struct {
 	prefixes string
 }
 
-func secretPatterns() []secretPattern {
+var secretPatterns = sync.OnceValue(func() []secretPattern {
 	return []secretPattern{
 		{"a private key", regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY-----(?:\\[rn]|[\s#"'])*(?:Proc-Type:|[A-Za-z0-9+/]{40})`), "-----BEGIN"},
 		{"a key of age", regexp.MustCompile(`AGE-SECRET-KEY-1[0-9A-Z]{50,}`), "AGE-SECRET-KEY-1"},
@@ -34,7 +35,7 @@ func secretPatterns() []secretPattern {
 		{"a token of Slack", regexp.MustCompile(`\bxox[abprs]-[A-Za-z0-9-]{20,}\b`), "xox"},
 		{"a token of Google", regexp.MustCompile(`\bAIza[0-9A-Za-z_-]{35}\b`), "AIza"},
 	}
-}
+})
 
 func (p secretPattern) find(data []byte) [][]int {
 	if !slices.ContainsFunc(strings.Fields(p.prefixes), func(prefix string) bool { return bytes.Contains(data, []byte(prefix)) }) {
@@ -43,7 +44,7 @@ func (p secretPattern) find(data []byte) [][]int {
 	return p.pattern.FindAllIndex(data, maxSecretsInFile)
 }
 
-const encryptHint = "encrypt it to the hub (`atoll fleet secret encrypt FILE`, or sops with age), or keep it out of the repository; it is in the history now, so replace the secret too"
+const encryptHint = "encrypt it to the hub (`atoll fleet secret encrypt FILE`, or sops with age), or keep it out of the repository; then amend the commit (`git commit --amend`), or replace the secret if a Git host has that commit"
 
 // scanSecrets looks for secrets in clear text: in all files, and in the objects that they make.
 func (w *work) scanSecrets() {
@@ -57,12 +58,12 @@ func (w *work) scanSecrets() {
 		}
 		data, err := repo.ReadFile(w.fleet.Files, name)
 		data = plaintext.Decode(data)
-		if err != nil || bytes.IndexByte(data[:min(len(data), 8000)], 0) >= 0 {
+		if err != nil || isBinary(data) {
 			return nil
 		}
 		for _, p := range patterns {
 			for _, at := range p.find(data) {
-				w.secretInFile(name, data, at, p.what)
+				w.secretInFile(name, data, at, p)
 			}
 		}
 		return nil

@@ -285,6 +285,26 @@ spec:
                 description: State is Ready, Failed, or NotReleased for sources that
                   sites do not run.
                 type: string
+              withheld:
+                description: Withheld is the last pulled commit that the hub left
+                  out because it holds a secret.
+                properties:
+                  ancestors:
+                    description: Ancestors are the commits that arrived with it, up
+                      to 250.
+                    items:
+                      type: string
+                    type: array
+                  commit:
+                    description: Commit is its hash.
+                    type: string
+                  reason:
+                    description: Reason says what is wrong.
+                    type: string
+                required:
+                - commit
+                - reason
+                type: object
             type: object
         required:
         - spec

@@ -153,6 +153,7 @@ func TestShopTeams(t *testing.T) {
 	}
 	signs.work.commit("A secret in clear text", map[string]string{"board/secret.yaml": "apiVersion: v1\nkind: Secret\nmetadata: {name: board}\nstringData: {text: half-price}\n"})
 	signs.atoll("fleet", "secret", "encrypt", filepath.Join(signs.work.dir, "board", "secret.yaml"))
+	signs.work.git("commit", "-q", "-a", "--amend", "-m", "An encrypted secret")
 	signs.work.commit("The board", board("podinfo"))
 	wantText(t, signs.atoll("fleet", "plan", "--hub", "--trusted", "--team", "signs", signs.work.dir), "board new 1")
 	signs.work.push()

@@ -65,7 +65,7 @@ func (p *Plugin) Admit(ctx context.Context, a admission.Attributes, _ admission.
 	case ok && resource == objects.Receivers.GroupResource():
 		return fenceReceiver(updated)
 	case ok && resource == objects.Sources.GroupResource():
-		return keepURLFromAudit(ctx, updated)
+		return refuseSecretInURL(ctx, updated, old)
 	case !ok || resource != objects.Rollouts.GroupResource():
 		return nil
 	case a.GetOperation() == admission.Create || !was:

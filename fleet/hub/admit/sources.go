@@ -3,9 +3,13 @@ package admit
 import (
 	"context"
 	"fmt"
+	"regexp"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apiserver/pkg/audit"
 	"k8s.io/apiserver/pkg/warning"
 
@@ -13,15 +17,36 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/source/pull"
 )
 
-// keepURLFromAudit handles a Source whose URL has a login or a query. Released versions accepted that, so it is not
-// refused. The audit event gets the object without them, in place of the request's body.
-func keepURLFromAudit(ctx context.Context, source *unstructured.Unstructured) error {
+// secretParameter matches the query of a URL that carries a token or a signature.
+var secretParameter = regexp.MustCompile(`(?i)[?&][^=&]*(token|secret|passw|credential|key|auth|sig|jwt)[^=&]*=[^&]`)
+
+// refuseSecretInURL keeps credentials out of a Source, which every viewer reads. A URL that is stored already passes.
+// old is nil for a new Source.
+func refuseSecretInURL(ctx context.Context, source, old *unstructured.Unstructured) error {
 	address, _, _ := unstructured.NestedString(source.Object, "spec", "url") // the schema reports another type
 	clean := pull.WithoutCredentials(address)
 	if clean == address {
 		return nil
 	}
-	warning.AddWarning(ctx, "", "everyone who may read this Source can read the login or the query in spec.url: put credentials into a Secret")
+	if err := auditWithURL(ctx, source, clean); err != nil {
+		return err
+	}
+	if withoutQuery, _, _ := strings.Cut(address, "?"); withoutQuery == clean && !secretParameter.MatchString(address) {
+		return nil
+	}
+	const problem = "everyone who may read this Source can read the login or token in its URL: remove it there, and put it into the Secret " +
+		"of spec.secretRef or, for an archive, into a Secret of type fleet.atoll.dev/host"
+	if old != nil {
+		if stored, _, _ := unstructured.NestedString(old.Object, "spec", "url"); stored == address {
+			warning.AddWarning(ctx, "", problem)
+			return nil
+		}
+	}
+	return apierrors.NewInvalid(source.GroupVersionKind().GroupKind(), source.GetName(), field.ErrorList{field.Forbidden(field.NewPath("spec", "url"), problem)})
+}
+
+// auditWithURL gives the audit event the object with another URL, in place of the request's body.
+func auditWithURL(ctx context.Context, source *unstructured.Unstructured, clean string) error {
 	logged := source.DeepCopy()
 	logged.SetManagedFields(nil)
 	unstructured.RemoveNestedField(logged.Object, "metadata", "annotations", corev1.LastAppliedConfigAnnotation)

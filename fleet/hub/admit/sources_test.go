@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/warning"
@@ -45,6 +46,39 @@ func TestSourceFieldsOfAnotherTypeGetAWarning(t *testing.T) {
 		checktest.NoError(t, new(admit.Plugin).Validate(warning.WithWarningRecorder(t.Context(), &got), request, nil))
 		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
 			t.Errorf("%s: warnings %q, want %q", spec, got, want)
+		}
+	}
+}
+
+func TestANewURLHoldsNoSecret(t *testing.T) {
+	source := func(url string) runtime.Object {
+		if url == "" {
+			return nil
+		}
+		s := &unstructured.Unstructured{}
+		checktest.NoError(t, yaml.Unmarshal([]byte("{apiVersion: fleet.atoll.dev/v1alpha1, kind: Source, spec: {url: '"+url+"'}}"), s))
+		return s
+	}
+	for _, row := range []struct {
+		old, url        string
+		refused, warned bool
+	}{
+		{url: "ssh://git@host/a.git"},
+		{url: "git@host:a.git"},
+		{url: "https://host/archive.tar.gz?sha=main"},
+		{url: "https://hunter2@host/a.git", refused: true},
+		{url: "ssh://git:hunter2@host/a.git", refused: true},
+		{url: "https://host/a.tgz?sv=1&sig=hunter2", refused: true},
+		{old: "https://hunter2@host/a.git", url: "https://hunter2@host/a.git", warned: true},
+		{old: "https://hunter2@host/a.git", url: "https://hunter2@host/b.git", refused: true},
+	} {
+		s := source(row.url)
+		request := admission.NewAttributesRecord(s, source(row.old), s.GetObjectKind().GroupVersionKind(), "", "fleet", objects.Sources, "",
+			admission.Update, nil, false, &user.DefaultInfo{Name: "admin"})
+		var got warnings
+		err := new(admit.Plugin).Admit(warning.WithWarningRecorder(t.Context(), &got), request, nil)
+		if (err != nil) != row.refused || (len(got) > 0) != row.warned || (err != nil && strings.Contains(err.Error(), "hunter2")) {
+			t.Errorf("%+v: %v, warnings %q", row, err, got)
 		}
 	}
 }

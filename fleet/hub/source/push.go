@@ -70,8 +70,15 @@ func (s *Sources) preReceive(ctx context.Context, push git.Push, tree func(hash 
 	if plan && (!feeds || !slices.ContainsFunc(push.Updates, canBePlanned)) {
 		return remedy.Wrap(errors.New("there is nothing to plan, and nothing was changed"), "push a branch to the source %s", objects.DefaultSource)
 	}
+	if !feeds {
+		return nil
+	}
+	rendered := func(u git.Update) bool { return isReleased(source, u.Ref) || (plan && canBePlanned(u)) }
+	if err := s.refuseSecrets(ctx, source, push, tree, rendered); err != nil {
+		return err
+	}
 	for _, u := range push.Updates {
-		if checked := isReleased(source, u.Ref) || (plan && canBePlanned(u)); !feeds || !checked {
+		if !rendered(u) {
 			continue
 		}
 		if isZero(u.New) {

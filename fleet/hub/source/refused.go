@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -23,7 +24,7 @@ type refusedStatus struct {
 // reportRefusedPush records why preReceive has refused a push or a pull of the released branch.
 func (s *Sources) reportRefusedPush(ctx context.Context, source *api.Source, push git.Push, cause error) {
 	i := slices.IndexFunc(push.Updates, func(u git.Update) bool { return isReleased(source, u.Ref) && !isZero(u.New) })
-	if cause == nil || i < 0 || push.Has("plan") || ctx.Err() != nil {
+	if cause == nil || i < 0 || push.Has("plan") || ctx.Err() != nil || errors.Is(cause, git.ErrHistory) {
 		return
 	}
 	ancestors, err := push.Between(push.Updates[i], maxAncestors)

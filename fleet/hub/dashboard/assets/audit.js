@@ -14,7 +14,7 @@ import { appLink, drawn, empty, errorBox, loading, rolloutLink, siteLink } from 
 
 /** @type {Record<string, string>} An event that is not listed is shown by its name. */
 const phrases = {
-  release: "released", push: "pushed", "push.refused": "had a push refused", "image.push": "pushed an image", "image.delete": "deleted an image",
+  release: "released", push: "pushed", "push.refused": "had a push refused", "push.withheld": "had a commit with a secret withheld", "image.push": "pushed an image", "image.delete": "deleted an image",
   "rollout.waiting": "queued", "rollout.running": "is rolling out", "rollout.baking": "is baking", "rollout.awaitingapproval": "awaits approval of",
   "rollout.held": "put on hold", "rollout.halted": "halted", "rollout.done": "completed", "rollout.superseded": "superseded", "rollout.undone": "undid",
   "site.create": "created", "site.update": "changed", "site.delete": "deleted", "site.approve": "approved the enrolment of", "site.enrol": "enrolled as",
