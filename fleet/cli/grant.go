@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -27,36 +28,60 @@ func grantFlags(more ...cli.Flag) []cli.Flag {
 	)
 }
 
-// granterOf checks the flags, and returns the function that stores their grant. The function is nil without a role.
-func granterOf(c *cli.Context, s Streams, to api.Subject) (func(*hubclient.Client) (made string, err error), error) {
+// granter gives the role that the flags ask for.
+type granter struct {
+	asked roleRow
+	give  func(*hubclient.Client, rights) (made string, err error)
+}
+
+// granterOf checks the flags. It returns nil without a role.
+func granterOf(c *cli.Context, s Streams, to api.Subject) (*granter, error) {
 	if isHubRole(c.String("role")) {
 		b, err := hubBindingOf(c, to)
-		return func(h *hubclient.Client) (string, error) {
+		return &granter{roleRow{Subject: to, Role: b.Role, Hub: true}, func(h *hubclient.Client, r rights) (string, error) {
 			if err := h.BindRole(c.Context, b); err != nil {
 				return "", fmt.Errorf("grant the role %s: %w", b.Role, err)
 			}
-			warnOfLimitedGrants(c.Context, s.Err, h, to)
+			warnOfLimitedGrants(s.Err, r.grants, to)
 			return fmt.Sprintf("%s has the role %s", to.Name, b.Role), nil
-		}, err
+		}}, err
 	}
 	if c.IsSet("team") {
 		g, err := teamGrantOf(c, to.Kind, to.Name)
-		return func(h *hubclient.Client) (string, error) {
-			if err := checkTeam(c.Context, h, g.Spec.Team); err != nil { // most likely a typing error
-				return "", err
-			}
+		if err != nil {
+			return nil, err
+		}
+		return &granter{roleRow{Subject: to, Role: g.Spec.Role, Team: g.Spec.Team}, func(h *hubclient.Client, _ rights) (string, error) {
 			made := fmt.Sprintf("grant %s made; RBAC roles no longer apply to this %s, only grants do", g.Name, strings.ToLower(to.Kind))
 			return made, hubclient.ApplyGrant(c.Context, h, g.Name, g)
-		}, err
+		}}, nil
 	}
 	g, err := grantOf(c, to.Kind, to.Name)
-	if g == nil {
+	if g == nil || err != nil {
 		return nil, err
 	}
-	return func(h *hubclient.Client) (string, error) {
+	return &granter{rowOf(*g).of(to), func(h *hubclient.Client, r rights) (string, error) {
+		g.Name = r.nameFor(g.Name, to)
 		newSelectorCheck(c.Context, h, s.Err).warn("grant "+g.Name, g.Spec.Selector)
 		return "grant " + g.Name + " made", hubclient.ApplyGrant(c.Context, h, g.Name, g)
-	}, err
+	}}, nil
+}
+
+// run gives the role, unless check refuses it.
+func (g *granter) run(ctx context.Context, h *hubclient.Client, check func(rights, roleRow) error) (made string, err error) {
+	if g.asked.Team != "" {
+		if err := checkTeam(ctx, h, g.asked.Team); err != nil { // most likely a typing error
+			return "", err
+		}
+	}
+	r, err := readRights(ctx, h)
+	if err == nil {
+		err = check(r, g.asked)
+	}
+	if err != nil {
+		return "", err
+	}
+	return g.give(h, r)
 }
 
 // grantOf builds a grant from the flags, or returns nil when no role is given.
@@ -116,11 +141,17 @@ func userGrant(s Streams) *cli.Command {
 			"A user who has only grants with --team gets those teams' own apps and nothing else.\n\n" +
 			"Examples:\n\n   atoll fleet user grant bob --role atoll-fleet-editor\n   atoll fleet user grant ann --role viewer --sites region=south\n   atoll fleet user grant --of-group support --role operator --sites 'region in (south,east)'\n" +
 			"   atoll fleet user grant --of-group acme --team loyalty --role operator",
-		Flags: hubFlags(grantFlags(&cli.StringFlag{Name: "of-group", Usage: "grant the role to this group instead of a user"})...),
+		Flags: hubFlags(grantFlags(
+			&cli.StringFlag{Name: "of-group", Usage: "grant the role to this group instead of a user"},
+			&cli.BoolFlag{Name: "all-sites", Usage: "grant the role at all sites, although the user or group has a narrower grant"},
+		)...),
 		Action: func(c *cli.Context) error {
 			subject, err := subjectOf(c, s)
 			if err != nil {
 				return err
+			}
+			if c.Bool("all-sites") && (c.IsSet("sites") || c.IsSet("team")) {
+				return argument.Wrong(remedy.Wrap(errors.New("--all-sites does not go with --sites or --team"), "leave one out"))
 			}
 			grant, err := granterOf(c, s, subject)
 			if err != nil {
@@ -133,7 +164,7 @@ func userGrant(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			made, err := grant(h)
+			made, err := grant.run(c.Context, h, func(r rights, asked roleRow) error { return r.checkGrant(asked, c.Bool("all-sites")) })
 			if err == nil {
 				fmt.Fprintln(s.Err, made)
 			}

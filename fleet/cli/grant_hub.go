@@ -81,13 +81,11 @@ func revokeHubRole(c *cli.Context, s Streams, subject api.Subject) error {
 	return nil
 }
 
-// warnOfLimitedGrants tells how a new hub role combines with the subject's grants. The role is bound either way, so a
-// failure to read the grants is not an error.
-func warnOfLimitedGrants(ctx context.Context, w io.Writer, h *hubclient.Client, subject api.Subject) {
-	rows, err := grantRows(ctx, h)
-	rows = slices.DeleteFunc(rows, func(g grantRow) bool { return !slices.Contains(g.Subjects, subject) })
+// warnOfLimitedGrants tells how a new hub role combines with the subject's grants.
+func warnOfLimitedGrants(w io.Writer, grants []grantRow, subject api.Subject) {
+	rows := slices.DeleteFunc(slices.Clone(grants), func(g grantRow) bool { return !slices.Contains(g.Subjects, subject) })
 	switch {
-	case err != nil || len(rows) == 0:
+	case len(rows) == 0:
 	case !slices.ContainsFunc(rows, func(g grantRow) bool { return g.Team == "" }):
 		fmt.Fprintf(w, "Warning: %s has only roles in teams, so the hub ignores this role.\n", subject.Name)
 	case !slices.ContainsFunc(rows, func(g grantRow) bool { return g.Sites == "all" }):
@@ -131,6 +129,15 @@ func (r roleRow) scope() string {
 	return "sites " + r.Sites
 }
 
+// String is the same for roles that allow the same.
+func (r roleRow) String() string {
+	text := fmt.Sprintf("the role %s (%s)", r.Role, r.scope())
+	if len(r.Sessions) > 0 {
+		text += " with " + strings.Join(slices.Sorted(slices.Values(r.Sessions)), ",")
+	}
+	return text
+}
+
 func userRoles(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:        "roles",
@@ -138,23 +145,11 @@ func userRoles(s Streams) *cli.Command {
 		Description: "The list includes ClusterRoleBindings that were made with kubectl.\n\nExample:\n\n   atoll fleet user roles",
 		Flags:       hubFlags(outputFlag(allFormats)),
 		Action: withHub(func(c *cli.Context, h *hubclient.Client) error {
-			bindings, err := h.RoleBindings(c.Context)
+			all, err := readRoles(c.Context, h)
 			if err != nil {
 				return err
 			}
-			grants, err := grantRows(c.Context, h)
-			if err != nil {
-				return err
-			}
-			rows := []roleRow{}
-			for _, b := range bindings {
-				rows = append(rows, roleRow{Subject: b.Subject, Role: b.Role, Hub: true})
-			}
-			for _, g := range grants {
-				for _, subject := range g.Subjects {
-					rows = append(rows, roleRow{Subject: subject, Role: g.Role, Sites: g.Sites, Team: g.Team, Sessions: g.Sessions})
-				}
-			}
+			rows := all.roles
 			slices.SortStableFunc(rows, func(a, b roleRow) int { return cmp.Compare(subjectText(a.Subject), subjectText(b.Subject)) })
 			return printList(c, s, "SUBJECT\tROLE\tSCOPE\tSESSIONS", rows, func(r roleRow) []any {
 				return []any{subjectText(r.Subject), r.Role, r.scope(), strings.Join(r.Sessions, ",")}

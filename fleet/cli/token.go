@@ -136,7 +136,8 @@ func fleetUser(s Streams) *cli.Command {
 				Usage:     "create a user token, and grant the user a role",
 				ArgsUsage: "NAME",
 				Description: "The token works for atoll fleet login, for kubectl, and as the password of git.\n" +
-					"At a terminal, the command also prints the user's login command.\n\n" + rolesHelp +
+					"At a terminal, the command also prints the user's login command.\n" +
+					"With --role, the name must be new or have only that role. Without it, the token has the roles that the name has.\n\n" + rolesHelp +
 					"Examples:\n\n   atoll fleet user create --role atoll-fleet-admin --login-key ann | atoll fleet login\n" +
 					"   atoll fleet user create alice --role operator --sites region=south\n   atoll fleet user create --role atoll-fleet-editor --expires 720h --note CI ci-pusher",
 				Flags: hubFlags(grantFlags(
@@ -163,7 +164,7 @@ func fleetUser(s Streams) *cli.Command {
 						return err
 					}
 					if grant != nil { // first: nobody is to be there without the bounds
-						if _, err := grant(h); err != nil {
+						if _, err := grant.run(c.Context, h, rights.checkCreate); err != nil {
 							return err
 						}
 					}

@@ -71,8 +71,10 @@ func TestHubRoles(t *testing.T) {
 	expect(root, "user revoke roles/bob --role admin", "^grant user-roles-bob-admin revoked\n$")
 	awaitFleetCommand(t, bob, "whoami", "operator at all sites")
 	expect(root, "user grant roles/bob --role atoll-fleet-admin", "has the role")
-	awaitFleetCommand(t, bob, "user grant roles-eve --role atoll-fleet-admin", "does not hold the role")
-	expect(root, "user revoke roles/bob", "revoked")
+	awaitFleetCommand(t, bob, "user grant roles-root --role atoll-fleet-admin", "does not hold the role")
+	expect(root, "user revoke roles/bob", "would have the role atoll-fleet-reviewer of group:roles-ops at all sites")
+	expect(root, "user revoke --of-group roles-ops --role atoll-fleet-reviewer", "no longer has")
+	expect(root, "user revoke roles/bob", "role atoll-fleet-admin revoked too")
 }
 
 func TestRevokeKeepsABindingsOtherSubjects(t *testing.T) {

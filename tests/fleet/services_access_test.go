@@ -53,7 +53,7 @@ func TestServicesObeyGrantsAndHubReach(t *testing.T) {
 	}
 
 	t.Log("hub-reach at the shop overrules its export, its allow list and the hub's grants")
-	hub.atoll("fleet", "user", "grant", "bob", "--role", "admin", "--sessions", "shell,tunnel,reboot")
+	hub.atoll("fleet", "user", "grant", "bob", "--role", "admin", "--sessions", "shell,tunnel,reboot", "--all-sites")
 	settings := "hub-reach: viewer\nhub-allow: [shell, reboot, 'localhost:6443']\n"
 	noError(t, s.shop.WriteFile("/etc/atoll/config.yaml", []byte(settings), 0o600))
 	noError(t, s.shop.Restart(t.Context()))

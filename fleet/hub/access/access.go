@@ -22,6 +22,9 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 )
 
+// UsersGroup is a group of everybody who has one of the hub's own tokens.
+const UsersGroup = "atoll:users"
+
 // Role is what somebody may do; a higher one may all that a lower one may.
 type Role int
 

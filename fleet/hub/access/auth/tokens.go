@@ -11,15 +11,15 @@ import (
 	"k8s.io/apiserver/pkg/authentication/authenticator"
 	"k8s.io/apiserver/pkg/authentication/user"
 
+	"github.com/atollhq/atoll/fleet/hub/access"
 	"github.com/atollhq/atoll/fleet/hub/access/sso"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 )
 
 const (
 	// cacheFor is how long another replica may still accept a deleted token.
-	cacheFor   = 10 * time.Second
-	maxCached  = 10_000
-	usersGroup = "atoll:users"
+	cacheFor  = 10 * time.Second
+	maxCached = 10_000
 )
 
 // Tokens authenticates users by the hub's own tokens, for kubectl, Git and `atoll fleet` alike.
@@ -81,7 +81,7 @@ func (u *Tokens) lookUp(ctx context.Context, token string) (user.Info, error) {
 		if err != nil {
 			return nil, err
 		}
-		// Not in usersGroup: a role bound to that group was meant for users whom an administrator has chosen.
+		// Not in access.UsersGroup: a role bound to that group was meant for users whom an administrator has chosen.
 		return &user.DefaultInfo{Name: who.User, Groups: who.Groups, Extra: map[string][]string{"atoll.dev/token": {id}}}, nil
 	}
 	t, err := u.store.CheckUserToken(ctx, token)
@@ -91,7 +91,7 @@ func (u *Tokens) lookUp(ctx context.Context, token string) (user.Info, error) {
 	if err != nil {
 		return nil, fmt.Errorf("look up a token: %w", err)
 	}
-	return &user.DefaultInfo{Name: t.User, Groups: append([]string{usersGroup}, t.Groups...), Extra: map[string][]string{"atoll.dev/token": {t.ID}}}, nil
+	return &user.DefaultInfo{Name: t.User, Groups: append([]string{access.UsersGroup}, t.Groups...), Extra: map[string][]string{"atoll.dev/token": {t.ID}}}, nil
 }
 
 func (u *Tokens) clearCache() {
