@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -224,7 +225,7 @@ func printReceivers(w io.Writer, receivers []api.Receiver) error {
 		if st.DeliveredAt != nil {
 			delivered = st.DeliveredAt.Time
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", r.Name, kind, sites, cmp.Or(st.State, api.ReceiverUntested), st.Queued, st.Dropped, ago(delivered), st.Message)
+		printable.Rowf(tw, "%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", r.Name, kind, sites, cmp.Or(st.State, api.ReceiverUntested), st.Queued, st.Dropped, ago(delivered), st.Message)
 	}
 	return tw.Flush()
 }

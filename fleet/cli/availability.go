@@ -47,7 +47,7 @@ func fleetAvailability(s Streams) *cli.Command {
 				fmt.Fprintln(s.Err, "No matching site was enrolled in this period. --sites takes labels, and --site a name.")
 			}
 			if c.String("output") == "csv" {
-				return report.WriteCSV(s.Out)
+				return report.WriteCSV(s.Data())
 			}
 			return printAs(s, c.String("output"), report, func(w io.Writer) error { return printAvailability(w, &report) })
 		}),

@@ -17,6 +17,7 @@ import (
 // Main runs one command line of the client, binary name first. The exit codes are those of the full binary: 0 done,
 // 1 failed, 2 usage error, 3 a check found problems.
 func Main(ctx context.Context, s Streams, args []string) int {
+	s = s.Guarded()
 	err := cmdline.Run(ctx, clientApp(s), args)
 	var passedOn term.ExitCode
 	switch {

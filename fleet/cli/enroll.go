@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/cli/provision"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
@@ -135,7 +136,7 @@ func printResults(w io.Writer, results []provision.Result) error {
 	var remedies []string
 	lines := map[string][]string{}
 	for _, r := range results {
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\t%s\n", r.Line, r.Site, r.Host, r.Node, r.State, r.Detail)
+		printable.Rowf(tw, "%d\t%s\t%s\t%s\t%s\t%s\n", r.Line, r.Site, r.Host, r.Node, r.State, r.Detail)
 		if r.Remedy != "" {
 			if lines[r.Remedy] == nil {
 				remedies = append(remedies, r.Remedy)

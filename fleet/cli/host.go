@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/cli/hubclient"
 	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -126,14 +127,14 @@ func printHostUpdate(w io.Writer, u *api.HostUpdate) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "WAVE\tSITES\tWAITING\tUPDATING\tUPDATED\tFAILED\tOFFLINE\tPOSTPONED")
 	for i, n := range st.Waves {
-		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n",
+		printable.Rowf(table, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n",
 			cmp.Or(n.Name, fmt.Sprint(i+1)), n.Sites, n.Waiting, n.Changing, n.Healthy, n.Failed, n.Unreachable, n.Postponed)
 	}
 	if len(u.Status.Sites) > 0 {
 		fmt.Fprintln(table, "\nSITE\tSTATE\tMESSAGE")
 	}
 	for _, site := range u.Status.Sites {
-		fmt.Fprintf(table, "%s\t%s\t%s\n", site.Name, site.State, site.Message)
+		printable.Rowf(table, "%s\t%s\t%s\n", site.Name, site.State, site.Message)
 	}
 	if more := notUpdated(u) - len(u.Status.Sites); more > 0 {
 		fmt.Fprintf(table, "and %d more; `atoll fleet host list` has all sites\n", more)

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/hostorder"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
@@ -109,7 +110,7 @@ func printHosts(w io.Writer, rows []hostRow) error {
 		if r.Update != nil {
 			update = r.Update.Name + ": " + cmp.Or(r.Update.State, hostorder.Waiting)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Site, cmp.Or(r.Node, "-"), cmp.Or(r.Kernel, "unknown"), reboot, r.Phase, cmp.Or(r.Note, update))
+		printable.Rowf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Site, cmp.Or(r.Node, "-"), cmp.Or(r.Kernel, "unknown"), reboot, r.Phase, cmp.Or(r.Note, update))
 	}
 	return table.Flush()
 }

@@ -70,7 +70,7 @@ func fleetKubeconfig(s Streams) *cli.Command {
 				fmt.Fprintf(s.Err, "%d contexts written to %s\n", len(names), to)
 				return nil
 			}
-			_, err = s.Out.Write(data)
+			_, err = s.Data().Write(data)
 			return err
 		},
 	}

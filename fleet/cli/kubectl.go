@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/atollhq/atoll/internal/argument"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
 )
@@ -114,7 +115,7 @@ func runKubectl(c *cli.Context, s Streams, kubeconfig string, args []string) err
 	}
 	child := exec.CommandContext(c.Context, binary, args...)
 	child.Env = append(os.Environ(), "KUBECONFIG="+kubeconfig)
-	child.Stdin, child.Stdout, child.Stderr = s.In, s.Out, s.Err
+	child.Stdin, child.Stdout, child.Stderr = s.In, printable.Raw(s.Out), printable.Raw(s.Err)
 	child.Cancel = func() error { return child.Process.Signal(os.Interrupt) } // lets kubectl restore the terminal
 	child.WaitDelay = 2 * time.Second
 	err = child.Run()

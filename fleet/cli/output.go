@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/atomicfile"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 )
 
@@ -34,7 +35,7 @@ func printAs(s Streams, format string, v any, table func(w io.Writer) error) err
 		if err != nil {
 			return err
 		}
-		_, err = s.Out.Write(data)
+		_, err = s.Data().Write(data)
 		return err
 	case "table", "wide":
 		return table(s.Out)
@@ -48,7 +49,7 @@ func printTable[T any](w io.Writer, header string, items []T, row func(T) []any)
 	fmt.Fprintln(table, header)
 	for _, item := range items {
 		cells := row(item)
-		fmt.Fprintf(table, strings.Repeat("%v\t", len(cells)-1)+"%v\n", cells...)
+		printable.Rowf(table, strings.Repeat("%v\t", len(cells)-1)+"%v\n", cells...)
 	}
 	return table.Flush()
 }

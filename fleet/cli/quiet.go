@@ -9,13 +9,15 @@ import (
 	"github.com/go-logr/logr"
 	"github.com/urfave/cli/v2"
 	"k8s.io/klog/v2"
+
+	"github.com/atollhq/atoll/internal/printable"
 )
 
 // quietLibraries keeps the log lines of kustomize, Helm and Kubernetes out of a command's output. They name no file, and
 // a push does not show them either. The change is for the whole process, so only a command that owns it makes one.
 func quietLibraries(s Streams) cli.BeforeFunc {
 	return func(*cli.Context) error {
-		if s.Err != io.Writer(os.Stderr) {
+		if printable.Raw(s.Err) != io.Writer(os.Stderr) {
 			return nil
 		}
 		klog.SetLogger(logr.Discard())

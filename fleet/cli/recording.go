@@ -17,6 +17,7 @@ import (
 	"github.com/atollhq/atoll/fleet/cli/hubclient"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/term"
@@ -84,7 +85,7 @@ func recordingReplay(s Streams) *cli.Command {
 			if t.Command != "" {
 				fmt.Fprintf(s.Err, "Command: %q\n", t.Command)
 			}
-			if err := play(c.Context, s.Out, t.Events, term.IsTerminal(s.Out)); err != nil {
+			if err := play(c.Context, printable.Raw(s.Out), t.Events, term.IsTerminal(s.Out)); err != nil {
 				return err
 			}
 			fmt.Fprintf(s.Err, "\nEnded by: %s\n", cmp.Or(wire.OneLine(t.Outcome), "nothing yet; the shell is open, or its hub has crashed"))

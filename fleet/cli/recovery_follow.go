@@ -20,6 +20,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
@@ -226,7 +227,7 @@ func printRestored(w io.Writer, restored *wire.Restored) error {
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	row := func(what string, taken time.Time) {
-		fmt.Fprintf(tw, "%s\t%s\t%s\n", what, taken.UTC().Format(time.RFC3339), ago(taken))
+		printable.Rowf(tw, "%s\t%s\t%s\n", what, taken.UTC().Format(time.RFC3339), ago(taken))
 	}
 	fmt.Fprintln(tw, "RESTORED\tBACKUP OF\tAGE")
 	for _, v := range restored.Volumes {

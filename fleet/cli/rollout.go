@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/term"
@@ -141,7 +142,7 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 	fmt.Fprintf(w, "%s  release %s, %s\n%s\n", r.Name, r.Spec.Release, apps, state)
 	// The hub's reason for a halt is the message of that moment, and further sites may have failed since.
 	if _, byHub := statustext.HubHalt(r.Spec.Reason, st.By); r.Spec.Reason != "" && !byHub {
-		fmt.Fprintf(w, "reason: %s", r.Spec.Reason)
+		fmt.Fprintf(w, "reason: %s", printable.Line(r.Spec.Reason))
 		if st.By != "" {
 			fmt.Fprintf(w, " (%s)", st.By)
 		}
@@ -163,7 +164,7 @@ func printRollout(w io.Writer, r *api.Rollout) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "WAVE\tSITES\tWAITING\tSTAGING\tSTAGED\tCHANGING\tHEALTHY\tROLLED BACK\tFAILED\tOFFLINE\tPOSTPONED\tNOTE")
 	row := func(name string, n api.SiteCounts, note string) {
-		fmt.Fprintf(tw, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", name, n.Sites, n.Waiting, n.Staging, n.Staged, n.Changing, n.Healthy,
+		printable.Rowf(tw, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n", name, n.Sites, n.Waiting, n.Staging, n.Staged, n.Changing, n.Healthy,
 			n.RolledBack, n.Failed, n.Unreachable, n.Postponed, note)
 	}
 	for i, wave := range st.Waves {

@@ -110,7 +110,7 @@ func encryptFile(c *cli.Context, s Streams, file string) error {
 		return remedy.Wrap(err, "write a Secret with stringData; for Helm values, pass --encrypted-regex '.*'")
 	}
 	if file == "-" {
-		_, err := s.Out.Write(out)
+		_, err := s.Data().Write(out)
 		return err
 	}
 	path, err := filepath.EvalSymlinks(file)

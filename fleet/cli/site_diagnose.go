@@ -30,7 +30,7 @@ func siteDiagnose(s Streams) *cli.Command {
 			if err != nil {
 				return err
 			}
-			if err := archive.Deliver(cmp.Or(c.String("to"), diagnose.FileName(name, time.Now())), s.Out, s.Err); err != nil {
+			if err := archive.Deliver(cmp.Or(c.String("to"), diagnose.FileName(name, time.Now())), s.Data(), s.Err); err != nil {
 				return err
 			}
 			if archive.Report.Count(diagnose.Broken) > 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/stream"
 	"github.com/atollhq/atoll/internal/term"
@@ -117,7 +118,7 @@ func runShell(c *cli.Context, s Streams, site string, r session.Request) (code i
 		_ = out.Copy(session.Stdin, s.In) // receive reports a broken stream
 		_ = out.Send(session.Message{Type: session.StdinEOF})
 	}()
-	return receive(c.Context, conn, s.Out, s.Err)
+	return receive(c.Context, conn, printable.Raw(s.Out), printable.Raw(s.Err))
 }
 
 // receive writes a session's output until its exit code arrives.
@@ -150,7 +151,7 @@ func sessionEnded(cause error) error {
 }
 
 func terminalSize(s Streams) session.Size {
-	for _, end := range []any{s.Out, s.In} {
+	for _, end := range []any{printable.Raw(s.Out), s.In} {
 		if f, ok := end.(*os.File); ok {
 			if columns, rows, err := xterm.GetSize(int(f.Fd())); err == nil && columns > 0 {
 				return session.Size{Columns: uint16(columns), Rows: uint16(rows)} //nolint:gosec // the kernel's are 16 bits

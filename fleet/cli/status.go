@@ -22,6 +22,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/internal/statustext"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -155,7 +156,7 @@ func printStatus(w io.Writer, st hubapi.Status) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(st.Apps)) {
 		n := st.Apps[name]
-		fmt.Fprintf(tw, "%s\t%d\t%d\t%d\t%d\n", name, n.Total, n.Ready, n.Pending, n.Failed)
+		printable.Rowf(tw, "%s\t%d\t%d\t%d\t%d\n", name, n.Total, n.Ready, n.Pending, n.Failed)
 	}
 	if err := tw.Flush(); err != nil {
 		return err
@@ -263,7 +264,7 @@ func printRelease(w io.Writer, r *api.Release) error {
 	fmt.Fprintln(tw, "APP\tBUNDLE\tBYTES\tSITES")
 	for _, app := range r.Spec.Apps {
 		for _, v := range app.Variants {
-			fmt.Fprintf(tw, "%s\t%s\t%d\t%d\n", app.Name, wire.Digest(v.Digest).Short(), v.SizeBytes, v.Sites)
+			printable.Rowf(tw, "%s\t%s\t%d\t%d\n", app.Name, wire.Digest(v.Digest).Short(), v.SizeBytes, v.Sites)
 		}
 	}
 	return tw.Flush()

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/cli/hubclient"
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/contract/session"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/stream"
 )
@@ -75,7 +76,7 @@ func (t tunnel) onStdio(ctx context.Context) error {
 		_, _ = io.Copy(conn, t.s.In) // the other direction reports a broken stream
 		_ = conn.CloseWrite()
 	}()
-	if _, err := io.Copy(struct{ io.Writer }{t.s.Out}, conn); err != nil { // a file would wrap the cause in its own error
+	if _, err := io.Copy(struct{ io.Writer }{printable.Raw(t.s.Out)}, conn); err != nil { // a file would wrap the cause in its own error
 		return sessionEnded(err)
 	}
 	return nil

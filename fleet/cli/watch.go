@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/internal/term"
@@ -130,7 +131,7 @@ func (p *progress) show(s Streams, st hubapi.Status) error {
 		return err
 	}
 	p.lines = strings.Count(text.String(), "\n")
-	_, err := p.w.Write(append(screen.Bytes(), text.Bytes()...))
+	_, err := printable.Raw(p.w).Write(append(screen.Bytes(), printable.Text(text.String())...))
 	return err
 }
 

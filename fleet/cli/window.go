@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/internal/window"
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -72,7 +73,7 @@ func printWindows(out io.Writer, windows []api.Window, sites []api.Site) error {
 		if w.Labels[api.LabelDeclared] != "" {
 			origin = repo.FleetFile
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", w.Name, w.Spec.Kind, cmp.Or(strings.Join(w.Spec.Days, ","), "all"),
+		printable.Rowf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n", w.Name, w.Spec.Kind, cmp.Or(strings.Join(w.Spec.Days, ","), "all"),
 			span(w.Spec.From, w.Spec.To), span(w.Spec.FirstDay, w.Spec.LastDay), cmp.Or(selector.String(), "all"), selected, origin,
 			window.DescribeApps(repo.WindowRule(w)))
 	}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 )
 
 // Streams are the standard input, output and error of a command.
@@ -18,11 +19,27 @@ type Streams struct {
 	Out, Err io.Writer
 }
 
+// Guarded returns streams on which nobody's text acts on a terminal, also through a pipe. Every command gets these.
+func (s Streams) Guarded() Streams {
+	return Streams{In: s.In, Out: printable.NewWriter(s.Out), Err: printable.NewWriter(s.Err)}
+}
+
+// Data returns the standard output for a document that must reach a file or a program byte for byte.
+func (s Streams) Data() io.Writer {
+	if IsTerminal(s.Out) {
+		return s.Out
+	}
+	return printable.Raw(s.Out)
+}
+
 // ErrProblems is returned by a check that ran and has printed the problems it found. It means exit code 3.
 var ErrProblems = errors.New("problems found")
 
 // IsTerminal reports whether a stream is a terminal.
 func IsTerminal(stream any) bool {
+	if w, ok := stream.(io.Writer); ok {
+		stream = printable.Raw(w)
+	}
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/security/pki"
 )
@@ -82,7 +83,7 @@ func printCertificates(s Streams, infos []pki.Info, format string) error {
 		tw := tabwriter.NewWriter(s.Out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(tw, "CERTIFICATE\tSTATE\tDAYS\tEND\tSUBJECT")
 		for _, i := range infos {
-			fmt.Fprintf(tw, "%s\t%s\t%d\t%s\t%s\n", i.Name, i.State, i.Days, i.NotAfter.Format(time.DateOnly), i.Subject)
+			printable.Rowf(tw, "%s\t%s\t%d\t%s\t%s\n", i.Name, i.State, i.Days, i.NotAfter.Format(time.DateOnly), i.Subject)
 		}
 		if err := tw.Flush(); err != nil {
 			return err

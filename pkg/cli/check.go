@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/host/hostcheck"
 	"github.com/atollhq/atoll/pkg/images/registries"
@@ -61,7 +62,7 @@ func printChecks(s Streams, results []hostcheck.Result, format string) error {
 	tw := tabwriter.NewWriter(s.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "CHECK\tRESULT\tDETAIL")
 	for _, r := range results {
-		fmt.Fprintf(tw, "%s\t%s\t%s\n", r.Name, r.Level, r.Detail)
+		printable.Rowf(tw, "%s\t%s\t%s\n", r.Name, r.Level, r.Detail)
 		if r.Level != hostcheck.OK && r.Remedy != "" {
 			fmt.Fprintf(tw, "\t\tTry: %s\n", r.Remedy)
 		}

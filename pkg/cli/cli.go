@@ -43,6 +43,7 @@ var errProblems = term.ErrProblems
 
 // Main runs one command line, the program's name first, and returns the exit code.
 func Main(ctx context.Context, s Streams, args []string) int {
+	s = s.Guarded()
 	err := run(ctx, s, args)
 	var usage argument.UsageError
 	var passedOn term.ExitCode

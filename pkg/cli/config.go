@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/pkg/config"
 )
 
@@ -56,7 +57,7 @@ func configCommand(s Streams) *cli.Command {
 					tw := tabwriter.NewWriter(s.Out, 0, 0, 2, ' ', 0)
 					fmt.Fprintln(tw, "SETTING\tVALUE\tFROM")
 					for _, v := range values {
-						fmt.Fprintf(tw, "%s\t%s\t%s\n", v.Name, v.Value, v.Origin)
+						printable.Rowf(tw, "%s\t%s\t%s\n", v.Name, v.Value, v.Origin)
 					}
 					if err := tw.Flush(); err != nil {
 						return err

@@ -45,7 +45,7 @@ func diagnoseCommand(s Streams) *cli.Command {
 				return err
 			}
 			file := cmp.Or(c.String("to"), diagnose.FileName(archive.Report.Nodes[0].Name, time.Now()))
-			if err := archive.Deliver(file, s.Out, s.Err); err != nil {
+			if err := archive.Deliver(file, s.Data(), s.Err); err != nil {
 				return err
 			}
 			if archive.Report.Count(diagnose.Broken) > 0 {

@@ -146,7 +146,7 @@ func renderCommand(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:   renderName,
 		Hidden: true,
-		Action: func(*cli.Context) error { return render.Serve(s.In, s.Out) },
+		Action: func(*cli.Context) error { return render.Serve(s.In, s.Data()) },
 	}
 }
 
@@ -217,7 +217,7 @@ func hubBackup(s Streams) *cli.Command {
 			}
 			fmt.Fprintln(s.Err, omittedFromFile(o.SkipImages))
 			if c.String("to") == "-" {
-				return backup.Save(c.Context, c.String("data-dir"), s.Out, o)
+				return backup.Save(c.Context, c.String("data-dir"), s.Data(), o)
 			}
 			// Written beside its name: what has the name is whole.
 			part := c.String("to") + ".part"

@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/cli/volume"
 	"github.com/atollhq/atoll/pkg/config"
@@ -81,7 +82,7 @@ func memberList(s Streams) *cli.Command {
 						notes = append(notes, n.text)
 					}
 				}
-				fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\n", v.Name, identity.Short(v.Box), v.Role, v.Version, strings.Join(notes, ", "))
+				printable.Rowf(tw, "%s\t%s\t%s\t%s\t%s\n", v.Name, identity.Short(v.Box), v.Role, v.Version, strings.Join(notes, ", "))
 			}
 			return tw.Flush()
 		},

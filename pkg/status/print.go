@@ -8,6 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 )
@@ -59,7 +60,7 @@ func PrintVerbose(w io.Writer, r Report) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "COMPONENT\tSTATE\tFOR\tRESTARTS")
 	for _, c := range r.Components {
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%d\n", c.Name, c.State, r.Now.Sub(c.Since).Round(time.Second), c.Restarts)
+		printable.Rowf(tw, "%s\t%s\t%s\t%d\n", c.Name, c.State, r.Now.Sub(c.Since).Round(time.Second), c.Restarts)
 	}
 	_ = tw.Flush()
 }

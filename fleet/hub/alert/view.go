@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/api/hubapi/alertapi"
+	"github.com/atollhq/atoll/internal/printable"
 )
 
 // Filter is what one reader or receiver gets to know. The zero value is everything.
@@ -69,7 +70,7 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 			continue
 		}
 		if v.Count++; v.Count <= maxProblems {
-			v.Problems = append(v.Problems, alertapi.Problem{Site: m.Site, Subject: m.Subject, Text: m.Text, Since: m.Since, Recovering: !m.gone.IsZero()})
+			v.Problems = append(v.Problems, alertapi.Problem{Site: m.Site, Subject: printable.Line(m.Subject), Text: printable.Line(m.Text), Since: m.Since, Recovering: !m.gone.IsZero()})
 		}
 		if ownRemedy = m.Remedy; ownRemedy == lockedRemedy {
 			locked++
@@ -97,18 +98,20 @@ func (g *Group) view(filter Filter, maxProblems int) View {
 	}
 	v.Digest, v.Site = digest.Sum64(), g.Scope.Site
 	if acknowledged == v.Count {
-		v.Acknowledged = new(g.Acks[newestAck])
+		ack := g.Acks[newestAck]
+		ack.By, ack.Reason = printable.Line(ack.By), printable.Line(ack.Reason)
+		v.Acknowledged = &ack
 	}
 	if IsHalt(v.Type) {
-		describeHalt(&v.Alert, g.Scope.Cause)
+		describeHalt(&v.Alert, printable.Line(g.Scope.Cause))
 		return v
 	}
 	if g.Scope.By == alone {
 		v.Subject = v.Problems[0].Subject
 	}
-	v.Summary, v.Remedy, v.Path = summary(&v.Alert, g.Scope), remedy(&v.Alert), path(&v.Alert)
+	v.Summary, v.Remedy, v.Path = printable.Line(summary(&v.Alert, g.Scope)), remedy(&v.Alert), path(&v.Alert)
 	if (v.Count == 1 && ownRemedy != "") || locked == v.Count {
-		v.Remedy = ownRemedy
+		v.Remedy = printable.Line(ownRemedy)
 	} else if locked > 0 {
 		v.Remedy = lockedRemedy + " For the others: " + v.Remedy
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
@@ -38,11 +39,11 @@ func (e Env) print(c *cli.Context, backups []command.Backup) error {
 	fmt.Fprintln(table, "BACKUP\tPART\tTAKEN\tDATA\tUPLOADED")
 	for _, b := range backups {
 		if b.Problem != "" {
-			fmt.Fprintf(table, "%s\t(unreadable)\t\t\t\n", b.Name)
+			printable.Rowf(table, "%s\t(unreadable)\t\t\t\n", b.Name)
 			fmt.Fprintln(e.Err, b.Problem)
 		}
 		for _, p := range b.Parts {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", b.Name, partName(p), p.Taken.Format(time.RFC3339), prose.Bytes(p.DataBytes), prose.Bytes(p.AddedBytes))
+			printable.Rowf(table, "%s\t%s\t%s\t%s\t%s\n", b.Name, partName(p), p.Taken.Format(time.RFC3339), prose.Bytes(p.DataBytes), prose.Bytes(p.AddedBytes))
 		}
 	}
 	return table.Flush()

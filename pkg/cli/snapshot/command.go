@@ -21,6 +21,7 @@ import (
 
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/backup/snapshot"
 	"github.com/atollhq/atoll/pkg/config"
@@ -188,7 +189,7 @@ func listCommand(s Streams, at Sockets) *cli.Command {
 			tw := tabwriter.NewWriter(s.Out, 0, 0, 2, ' ', 0)
 			fmt.Fprintln(tw, "NAME\tCREATED\tBYTES")
 			for _, i := range infos {
-				fmt.Fprintf(tw, "%s\t%s\t%d\n", i.Name, i.Created.Format(time.RFC3339), i.Bytes)
+				printable.Rowf(tw, "%s\t%s\t%d\n", i.Name, i.Created.Format(time.RFC3339), i.Bytes)
 			}
 			return tw.Flush()
 		},

@@ -15,6 +15,7 @@ import (
 	"github.com/atollhq/atoll/internal/argument"
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/volume/report"
@@ -80,7 +81,7 @@ func printTable(out io.Writer, volumes []api.Volume) error {
 			}
 			copies = append(copies, text)
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", name, v.Summary(), prose.Bytes(v.SizeBytes), used, mounted, strings.Join(copies, ", "))
+		printable.Rowf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", name, v.Summary(), prose.Bytes(v.SizeBytes), used, mounted, strings.Join(copies, ", "))
 	}
 	for _, v := range volumes {
 		for _, p := range []*api.Problem{v.Problem, v.Shortage, v.ResizeFailure} {

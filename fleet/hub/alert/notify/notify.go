@@ -19,6 +19,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/hubapi/alertapi"
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/hub/alert"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 	"github.com/atollhq/atoll/internal/remedy"
 )
@@ -60,7 +61,7 @@ func Explain(err error) string {
 
 // PostTest sends an alert of type Test. In an Alertmanager it fires for two minutes, which outlasts the usual group_wait.
 func (d *Destination) PostTest(ctx context.Context, user string, now time.Time) error {
-	id, summary := strings.ToLower(rand.Text()[:16]), "test alert, sent by "+wire.OneLine(user)
+	id, summary := strings.ToLower(rand.Text()[:16]), "test alert, sent by "+printable.Line(user)
 	m := alert.Message{ID: "msg_" + id, Event: alert.Firing, At: now.UTC(), View: alert.View{Alert: alertapi.Alert{
 		ID: id, Type: alertapi.Test, Severity: alertapi.Warning, Summary: summary, Remedy: "Nothing: this receiver works.",
 		Since: now.UTC(), Path: "/ui/alerts", Count: 1, Problems: []alertapi.Problem{{Text: summary}},

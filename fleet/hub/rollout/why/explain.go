@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/rollout"
 	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/internal/printable"
 )
 
 // facts is everything that an explanation is derived from.
@@ -248,7 +249,7 @@ func because(text, reason string) string {
 	if reason == "" {
 		return text
 	}
-	return text + ": " + reason
+	return text + ": " + printable.Line(reason)
 }
 
 // away says that the site is unreachable, or returns "".
