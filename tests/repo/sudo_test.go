@@ -7,8 +7,8 @@ import (
 )
 
 // secretAfterSudo matches a command that gives sudo a secret, as a variable or as an argument. sudo logs both.
-var secretAfterSudo = regexp.MustCompile("sudo [^|`\\n]*?(\\b[A-Z_]*(TOKEN|PASSWORD|SECRET|DATASTORE|PROXY)[A-Z_]*=|\\$\\{?[A-Z_]*(TOKEN|PASSWORD|SECRET|DATABASE)|" +
-	`--(\w+-)?(token|password|datastore|datastore-endpoint|proxy|from-literal)[ =])`)
+var secretAfterSudo = regexp.MustCompile("sudo [^|`;&{\\n]*?(\\b[A-Z_]*(TOKEN|PASSWORD|SECRET|DATASTORE|PROXY)[A-Z_]*=|\\$\\{?[A-Z_]*(TOKEN|PASSWORD|SECRET|DATABASE)|" +
+	`--(\w+-)?(token|password|datastore|datastore-endpoint|proxy)[ =]|--from-literal[ =](?i:password|token|secret\w*)=)`)
 
 func secretsAfterSudo(tr tree) (problems []string) {
 	for _, name := range tr.names {

@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apiserver/pkg/admission"
+	"k8s.io/apiserver/pkg/audit"
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/warning"
 	"sigs.k8s.io/yaml"
@@ -76,7 +77,7 @@ func TestANewURLHoldsNoSecret(t *testing.T) {
 		request := admission.NewAttributesRecord(s, source(row.old), s.GetObjectKind().GroupVersionKind(), "", "fleet", objects.Sources, "",
 			admission.Update, nil, false, &user.DefaultInfo{Name: "admin"})
 		var got warnings
-		err := new(admit.Plugin).Admit(warning.WithWarningRecorder(t.Context(), &got), request, nil)
+		err := new(admit.Plugin).Admit(warning.WithWarningRecorder(audit.WithAuditContext(t.Context()), &got), request, nil)
 		if (err != nil) != row.refused || (len(got) > 0) != row.warned || (err != nil && strings.Contains(err.Error(), "hunter2")) {
 			t.Errorf("%+v: %v, warnings %q", row, err, got)
 		}
