@@ -45,7 +45,7 @@ func TestHubRoles(t *testing.T) {
 		t.Errorf("the list of grants has a binding:\n%s", out)
 	}
 
-	expect(bob, "user grant roles/bob --role atoll-fleet-admin", "may not create usertokens")
+	expect(bob, "user grant roles/bob --role atoll-fleet-admin", "may not list usertokens")
 	expect(bob, "user revoke roles-root --role atoll-fleet-admin", "may not create usertokens")
 	expect(root, "user grant roles/bob --role system:monitoring", "does not hold the role")
 	expect(root, "user grant roles/bob --role atoll-fleet-viewer --sites region=south", "--sites does not go with")
@@ -67,7 +67,7 @@ func TestHubRoles(t *testing.T) {
 	expect(root, "user grant roles/bob --role admin", "made")
 	expect(root, "user grant roles/bob --role operator", "made")
 	awaitFleetCommand(t, bob, "whoami", "admin at all sites")
-	expect(bob, "user grant roles/bob --role atoll-fleet-viewer", "may not create usertokens")
+	expect(bob, "user grant roles/bob --role atoll-fleet-viewer", "may not list usertokens")
 	expect(root, "user revoke roles/bob --role admin", "^grant user-roles-bob-admin revoked\n$")
 	awaitFleetCommand(t, bob, "whoami", "operator at all sites")
 	expect(root, "user grant roles/bob --role atoll-fleet-admin", "has the role")
