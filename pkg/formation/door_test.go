@@ -49,6 +49,8 @@ func TestATokenClosesAWeekAfterTheSiteIsSetUp(t *testing.T) {
 	if early.await(t); early.isClosed() {
 		t.Error("a server that has joined in time admits nobody")
 	}
+	checktest.NoError(t, early.StartOver())
+	checktest.NoError(t, early.stop()) // it gives no seats, and the next box would ask it
 	seat(false)
 	s.start(spare, site)
 	spare.waitsFor(t, "seats are taken")
@@ -57,8 +59,6 @@ func TestATokenClosesAWeekAfterTheSiteIsSetUp(t *testing.T) {
 		return err == nil
 	})
 	checktest.NoError(t, spare.stop())
-	checktest.NoError(t, early.StartOver())
-	checktest.NoError(t, early.stop())
 
 	t.Log("the week ends, whatever the clock says")
 	checktest.NoError(t, os.WriteFile(first.door(), []byte("10ms\n"), 0o600))
@@ -78,7 +78,7 @@ func TestATokenClosesAWeekAfterTheSiteIsSetUp(t *testing.T) {
 		if m := b.await(t); !m.Joined || !b.isClosed() {
 			t.Errorf("%s: %+v, or it has opened the door again", b.name, m)
 		}
-		checktest.NoError(t, b.stop()) // it gives no seats, and the next box would ask it
+		checktest.NoError(t, b.stop())
 	}
 	_, _, err := pki.EnsureTokens(first.dir, first.authority(t), "secret-of-servers", "secret-of-agents")
 	checktest.NoError(t, err)
