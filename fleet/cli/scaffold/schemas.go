@@ -36,6 +36,7 @@ func team() schema {
 		"quota":      mapOf("The ResourceQuota of each namespace, such as limits.memory: 2Gi.", typed("", "string", "number")),
 		"hosts":      list("Names that the team's Ingresses and routes may serve. *.example.com allows all names below.", text("")),
 		"ports":      list("Ports that the team's Services may publish.", integer("", 1, 65535)),
+		"lan":        list("Addresses on the LAN that the team's pods may reach, such as 192.168.1.50:9100, a subnet or any.", text("")),
 		"variables":  list("Variables of sites and groups that the team's apps may read.", text("")),
 		"kinds":      list("Namespaced custom kinds that the team may use, such as servicemonitors.monitoring.coreos.com.", text("")),
 	}, "namespaces")
