@@ -32,7 +32,9 @@ require (
 	github.com/eclipse/paho.golang v0.24.0
 	github.com/flannel-io/flannel v0.28.10
 	github.com/fluxcd/cli-utils v1.5.1
-	github.com/fluxcd/pkg/envsubst v1.10.0
+	github.com/fluxcd/pkg/apis/meta v1.41.0
+	github.com/fluxcd/pkg/chartutil v1.38.0
+	github.com/fluxcd/pkg/kustomize v1.47.0
 	github.com/fluxcd/pkg/sourceignore v0.25.0
 	github.com/fluxcd/pkg/ssa v0.88.0
 	github.com/fsnotify/fsnotify v1.10.1
@@ -211,6 +213,8 @@ require (
 	github.com/farsightsec/golang-framestream v0.3.0 // indirect
 	github.com/fatih/camelcase v1.0.0 // indirect
 	github.com/felixge/httpsnoop v1.1.0 // indirect
+	github.com/fluxcd/pkg/apis/kustomize v1.25.0 // indirect
+	github.com/fluxcd/pkg/envsubst v1.10.0 // indirect
 	github.com/flynn/go-shlex v0.0.0-20150515145356-3f9db97f8568 // indirect
 	github.com/fxamacker/cbor/v2 v2.9.4 // indirect
 	github.com/go-errors/errors v1.5.1 // indirect

@@ -9,6 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/go-git/go-git/v5/config"
 	"github.com/urfave/cli/v2"
@@ -33,8 +36,8 @@ func fleetImport(s Streams) *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "the new repository's directory, which must be missing or empty (default: DIR-atoll)"},
 			&cli.StringSliceFlag{Name: "path", Usage: "PATH or SITE=PATH: a directory in DIR at which the old tool starts; repeatable (default: all that are found)"},
-			&cli.StringFlag{Name: "clusters", Usage: "`FILE` with Argo CD's cluster Secrets or Rancher Fleet's Cluster objects, for the names and labels of sites"},
-			&cli.StringSliceFlag{Name: "source", Usage: "URL=DIRECTORY: take another repository or artifact from this directory; repeatable"},
+			&cli.StringFlag{Name: "clusters", Usage: "`FILE` with Argo CD's cluster Secrets or Rancher Fleet's Clusters, ClusterGroups and GitRepos"},
+			&cli.StringSliceFlag{Name: "source", Usage: "URL=DIRECTORY or URL#REVISION=DIRECTORY: take another repository or artifact from this directory; repeatable"},
 			fetchFlag(),
 			outputFlag(allFormats),
 		},
@@ -57,9 +60,13 @@ func importRepository(c *cli.Context, s Streams, from string) error {
 	if err != nil {
 		return argument.Wrong(err)
 	}
+	var step atomic.Value
+	options.Progress = func(text string) { step.Store(text) }
+	stop := showSteps(s.Err, &step)
 	var result *render.Imported
 	var importErr error
 	err = interruptible(c.Context, func() { result, importErr = localRenderer(c).Import(c.Context, options) })
+	stop()
 	if err := cmp.Or(err, importErr); err != nil {
 		return err
 	}
@@ -79,6 +86,27 @@ func importRepository(c *cli.Context, s Streams, from string) error {
 	}
 	fmt.Fprintf(s.Err, "Next: read `atoll fleet plan %s`, commit, and push to the hub.\n", to)
 	return nil
+}
+
+// showSteps prints the current step every few seconds, until stop returns.
+func showSteps(w io.Writer, step *atomic.Value) (stop func()) {
+	var printing sync.WaitGroup
+	done, began, ticker := make(chan struct{}), time.Now(), time.NewTicker(3*time.Second)
+	printing.Go(func() {
+		defer ticker.Stop()
+		for {
+			select {
+			case <-done:
+				return
+			case <-ticker.C:
+				fmt.Fprintf(w, "[%4.0f s] %v\n", time.Since(began).Seconds(), step.Load())
+			}
+		}
+	})
+	return func() {
+		close(done)
+		printing.Wait()
+	}
 }
 
 // oldRepository opens each directory as a root, so that a link in a cloned repository cannot lead to the user's files.

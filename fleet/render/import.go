@@ -46,7 +46,7 @@ func (r *Renderer) Import(ctx context.Context, options ImportOptions) (*Imported
 		IsSecret: isSecretToImport,
 		IsSecretEnv: func(name, value string) bool {
 			isPassword := shortPassword.MatchString(name) && isSecretToImport(name, value)
-			return isPassword || (isSecretEnv(name, value) && value != "" && !notSecret.MatchString(value))
+			return isPassword || (isSecretEnv(name, value) && value != "" && !notSecret.MatchString(value) && !secretReference.MatchString(value))
 		},
 		Tokens: func(text []byte) (found [][]int) {
 			for _, p := range patterns {
@@ -59,6 +59,10 @@ func (r *Renderer) Import(ctx context.Context, options ImportOptions) (*Imported
 
 var (
 	shortPassword = regexp.MustCompile(`(?i)[._-]pwd$`)
+	// secretReference is a variable of a shell or a template, a Secret's name and key, or the address of a file or a vault.
+	secretReference = regexp.MustCompile(`^(\$[A-Z_][A-Z0-9_]*|\$[a-z][a-zA-Z0-9-]*[.:][a-zA-Z_.:-]+|\$\{[^}]+\}|\$__(env|file)\{[^}]+\}|<path:[^>]+>|%\{[^}]+\}%|` +
+		`[a-z][a-z-]*/[A-Z]+(_[A-Z0-9]+)+|(file|op|ref\+[a-z0-9]+)://\S+|(vault|env|file):[\w/#.-]+)$`)
+	chartCRD = regexp.MustCompile(`(^|/)crds/`)
 	// base64Key is a random key that begins with a slash, and so looks like a path.
 	base64Key = regexp.MustCompile(`^/[A-Za-z0-9+/]*[A-Z][A-Za-z0-9+/]*[A-Z][A-Za-z0-9+/]{16,}=*$`)
 )
@@ -66,7 +70,7 @@ var (
 // isSecretToImport suspects more than a push does, because a false alarm costs only a task.
 func isSecretToImport(key, value string) bool {
 	key = shortPassword.ReplaceAllString(key, "_password")
-	return isClearSecret(key, value) || (namesSecret(key) && base64Key.MatchString(value))
+	return !secretReference.MatchString(value) && (isClearSecret(key, value) || (namesSecret(key) && base64Key.MatchString(value)))
 }
 
 // importTools gives package migrate the renderer's engines.
@@ -184,6 +188,13 @@ func (w *work) renderedForImport(app *repo.App) (out importer.Rendered, built bo
 		}
 		for _, o := range v.all() {
 			out.Objects = append(out.Objects, o.data)
+			if all := exposures(o); len(all) > 0 && !slices.Contains(out.References, o.allowKey()) &&
+				!slices.ContainsFunc(all, func(e exposure) bool { return !e.env || !secretReference.MatchString(e.value) }) {
+				out.References = append(out.References, o.allowKey())
+			}
+			if name := o.id().Name; app.Engine == repo.Helm && chartCRD.MatchString(o.file) && !strings.Contains(o.file, "templates/") && !slices.Contains(out.ChartCRDs, name) {
+				out.ChartCRDs = append(out.ChartCRDs, name)
+			}
 			if apiVersion := textAt(o.data, "apiVersion"); w.kinds.Lookup(apiVersion, o.kind()) == nil && w.isForeignGroup(o.id().Group) {
 				if o.kind() != strings.ToLower(o.kind()) { // apiVersions takes no kind in lower case
 					apiVersion += "/" + o.kind()

@@ -104,13 +104,22 @@ func remedyCases(origin *remotetest.Origin, packaged []byte) map[string]remedyCa
 			i.edit(app, "values:\n  password:", "valuesFiles: [secret.yaml]")
 		}},
 		"SecretElsewhere": {try: importer.SecretElsewhere, old: flux("", withEnv("hunter2")), follow: fromSecret(`value: ""`), want: "secretKeyRef"},
-		"SecretVariables": {try: importer.SecretVariables, old: flux("postBuild: {substituteFrom: [{kind: Secret, name: s}]}", withEnv("${PIN}")),
-			follow: fromSecret("value: '${PIN}'"), want: "secretKeyRef"},
+		"SecretVariables": {try: importer.SecretVariables, old: flux("postBuild: {substituteFrom: [{kind: Secret, name: s}]}", withEnv("${DB_PASSWORD}")),
+			follow: fromSecret("value: '${DB_PASSWORD}'"), want: "secretKeyRef"},
 		"Encrypted": {try: importer.Encrypted, want: "ENC[",
 			old:    flux("decryption: {provider: sops}", string(checktest.Must(os.ReadFile("testdata/sops/documents.yaml")))),
 			follow: func(i *importing) { i.encrypt("manifests/shop/m.yaml", secret, secrets.EncryptedKeys) }},
-		"Variables": {try: importer.Variables, old: flux("postBuild: {substituteFrom: [{kind: ConfigMap, name: s}]}", mapWith("menu", "a: '${CITY}'")), want: `"a":"Oslo"`,
+		"SiteValues": {try: importer.SiteValues, old: flux("postBuild: {substituteFrom: [{kind: Secret, name: s}]}", mapWith("menu", "a: '${CITY}'")), want: `"a":"Oslo"`,
+			follow: func(i *importing) { i.edit(oslo, "", "variables: {CITY: Oslo}") }},
+		"Compare": {try: importer.Compare, old: flux("postBuild: {substituteFrom: [{kind: Secret, name: s}]}", mapWith("menu", "a: '${CITY:=Rome}'")), want: `"a":"Oslo"`,
+			follow: func(i *importing) { i.edit(oslo, "", "variables: {CITY: Oslo}") }},
+		"GiveGitRepos": {try: importer.GiveGitRepos, old: bundle("helm: {values: {note: x}}"), want: `"1.0.0x"`,
+			follow: again(func(i *importing) {
+				i.options.Clusters = []byte(rancherClusters + gitRepo("shops", "paths: [till], "+toAll))
+			})},
+		"Variables": {try: importer.Variables, old: flux("postBuild: {substituteFrom: [{kind: ConfigMap, name: s}]}", mapWith("menu", "a: '${CITY^}'")), want: `"a":"Oslo"`,
 			follow: func(i *importing) {
+				i.edit("manifests/shop/m.yaml", "${CITY^}", "${CITY}")
 				i.edit("apps/shop/app.yaml", "", "variables: {CITY: {type: string, required: true}}")
 				i.edit(oslo, "", "variables: {CITY: Oslo}")
 			}},

@@ -30,6 +30,16 @@ func argoApp(name, source string) string {
 	return argoObject("Application", name, "destination: {name: in-cluster, namespace: shop}, syncPolicy: {automated: {prune: true}}, "+source)
 }
 
+const (
+	rancherClusters = "{apiVersion: fleet.cattle.io/v1alpha1, kind: Cluster, metadata: {name: oslo, namespace: fleet-default, labels: {env: prod}}}\n---\n" +
+		"{apiVersion: fleet.cattle.io/v1alpha1, kind: Cluster, metadata: {name: c-1, namespace: fleet-default, labels: {env: test, management.cattle.io/cluster-display-name: lab}}}\n"
+	toAll = "targets: [{clusterSelector: {}}]"
+)
+
+func gitRepo(name, spec string) string {
+	return "---\n{apiVersion: fleet.cattle.io/v1alpha1, kind: GitRepo, metadata: {name: " + name + ", namespace: fleet-default}, spec: {repo: 'https://ORIGIN/git/shops', " + spec + "}}\n"
+}
+
 func argoClusters(n int) string {
 	var text strings.Builder
 	for i := range n {
@@ -187,7 +197,7 @@ func TestImport(t *testing.T) {
 			"shops/a/config.json": `{"shop": {"name": "oslo"}}`, "menu/m.yaml": mapWith("menu", ""),
 		}, written: "sites [oslo]", at: texts{"oslo": `"name":"menu"`}},
 		"helmCharts": {old: texts{
-			"app.yaml": argoApp("web", "source: {"+ownRepository+", path: web}"), "web/m.yaml": mapWith("menu", ""), "web/values.yaml": "note: -file", "web/p.yaml": lanesPatch,
+			"app.yaml": strings.Replace(argoApp("web", "source: {"+ownRepository+", path: web}"), "namespace: shop", "namespace: pos", 1), "web/m.yaml": mapWith("menu", ""), "web/values.yaml": "note: -file", "web/p.yaml": lanesPatch,
 			"web/kustomization.yaml": tillKustomization + "namespace: pos\nlabels: [{pairs: {team: pos}}]\npatches: [{path: p.yaml}]\n" +
 				"helmCharts: [{name: till, repo: 'https://ORIGIN/charts', version: 2.0.0, releaseName: front, valuesFile: values.yaml}]",
 		}, written: "!helmCharts", at: texts{"main": `"2.0.0-file","lanes":"8"|"labels":{"team":"pos"},"name":"of-front","namespace":"pos"|"name":"menu"`}},

@@ -18,7 +18,7 @@ var update = goldentest.Update
 func TestReferenceIsCurrent(t *testing.T) {
 	for name, generate := range map[string]func(*testing.T) string{
 		"kinds.md": kindsPage, "metrics.md": metricsPage, "installer.md": installerPage, "operations.md": operationsPage,
-		"node-files.md": filesPage,
+		"node-files.md": filesPage, "import.md": importPage,
 	} {
 		t.Run(name, func(t *testing.T) {
 			page, file := generate(t), "docs/reference/"+name

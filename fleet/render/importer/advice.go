@@ -2,7 +2,6 @@ package importer
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -19,6 +18,8 @@ const copiedFiles = "source"
 const (
 	Setting Remedy = "make sure that the app works without the setting; `patches` can change its objects"
 
+	Compare Remedy = "compare `atoll fleet render APP --site SITE` with what the old cluster runs, and correct the app"
+
 	SecretObject Remedy = "take the values from the old file, and encrypt the new one with `atoll fleet secret encrypt FILE` before you commit"
 	SecretValue  Remedy = "put the values into a file, encrypt it with `atoll fleet secret encrypt --encrypted-regex '.*' FILE`, " +
 		"name it under valuesFiles, and remove the keys elsewhere"
@@ -28,7 +29,9 @@ const (
 		"only the other names under variables"
 	Encrypted Remedy = "add the hub's key to each file, with `sops rotate -i --add-age \"$(atoll fleet secret recipient)\" FILE`"
 
-	Variables       Remedy = "declare them under variables, and give each site its values"
+	Variables  Remedy = "declare them under variables, and give each site its values"
+	SiteValues Remedy = "give each site these under variables in its file, and set `type` in app.yaml for a number; the hub shows variables " +
+		"in clear text, so take a real secret from an encrypted Secret instead"
 	MissingValues   Remedy = "add them under values"
 	Template        Remedy = "write ${name} in place of each template, declare it under variables, and give each site its value"
 	ChartURL        Remedy = "set chart.repository to the URL that `helm repo add` takes, and run `atoll fleet lock`"
@@ -49,22 +52,11 @@ const (
 	GivePath   Remedy = "import again with a `--path SITE=DIR` for each cluster's directory"
 	GiveFile   Remedy = "import again with `--clusters FILE`, which has the output of " +
 		"`kubectl get secret -n argocd -l argocd.argoproj.io/secret-type=cluster -o yaml`"
+	GiveGitRepos Remedy = "import again with `--clusters FILE`, which has the output of " +
+		"`kubectl get clusters.fleet.cattle.io,clustergroups,gitrepos -A -o yaml`"
 	GiveBase    Remedy = "import again where that address can be reached, without `--fetch=false`"
 	Correct     Remedy = "correct that in a copy of the old repository, and import again"
 	Unsupported Remedy = "put what it generates into a copy of the old repository as plain manifests, and import again"
-)
-
-// Notes say how atoll differs. They leave nothing to do before a push.
-const (
-	forceNote       = "sites create an object again only if it is annotated `fleet.atoll.dev/force: enabled`"
-	rightsNote      = "sites apply the app with all rights, unless it is a team's"
-	healthNote      = "sites wait until the objects are ready, and for the app's `health` rules"
-	checksNote      = "a push checks values and objects, except those under `allow.schema`"
-	driftNote       = "sites repair the fields that the manifests set, and leave the others to their controllers"
-	guardsNote      = "`guards` decide what a site deletes"
-	wavesNote       = "`strategy.waves` decide when a site gets a release"
-	renovateNote    = "Renovate updates images and charts (docs/fleet/renovate.md)"
-	credentialsNote = "the chart's repository needs credentials, for `atoll fleet lock` and at the hub (docs/fleet/remote-sources.md)"
 )
 
 // task is an entry of todo in app.yaml.
@@ -94,20 +86,6 @@ func (a *advice) note(format string, args ...any) {
 
 func (a *advice) include(other advice) {
 	a.tasks, a.notes = appendNew(a.tasks, other.tasks...), appendNew(a.notes, other.notes...)
-}
-
-// leftOver reports the keys that a translation has not taken. The keys of notes are prefixes of those that change no
-// object; any other key is a task.
-func (a *advice) leftOver(rest Tree, notes map[string]string) {
-	prefixes := slices.Sorted(maps.Keys(notes))
-	for _, key := range keysOf(rest, "") {
-		i := slices.IndexFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key+".", prefix+".") })
-		if i >= 0 {
-			a.note("%s is not carried over: %s", prefixes[i], notes[prefixes[i]])
-		} else {
-			a.todo(Setting, "%s has no equivalent in app.yaml", key)
-		}
-	}
 }
 
 func noteComments(notes []string) string {

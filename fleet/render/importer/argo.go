@@ -1,9 +1,11 @@
 package importer
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -11,14 +13,20 @@ import (
 
 	"github.com/gobwas/glob"
 
+	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/marks"
+	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/textfile"
 )
 
 // application translates an Application. Each of its sources becomes an app.
 func (w *walk) application(p pending) {
-	spec := merge(get[Tree](p.Data, "spec"))
 	u := w.newUnit(p.parent, p.Object, argoApplication, nameOf(p.Data))
-	u.site, u.selector = w.siteAt(take[string](spec, "destination.name"), take[string](spec, "destination.server"), w.home), p.selector
+	spec := u.review(fields.ArgoApplication, get[Tree](p.Data, "spec"))
+	name, server := take[string](spec, "destination.name"), take[string](spec, "destination.server")
+	if u.site, u.selectors = w.siteAt(name, server, w.home), []string{p.selector}; name+server == "" || strings.Contains(name+server, "{{") {
+		u.todo(Correct, "the destination names no cluster")
+	}
 	if p.generated { // so that the clusters' Applications become one app
 		u.name = cmp.Or(withoutWord(u.name, u.site), p.parent.name)
 		u.key = keyOf(p.parent.key, "", u.name)
@@ -28,28 +36,42 @@ func (w *walk) application(p pending) {
 	base.Namespace, base.RunHooks = take[string](spec, "destination.namespace"), true
 	base.NamespaceLabels = take[Tree](spec, "syncPolicy.managedNamespaceMetadata.labels")
 	automated := take[Tree](spec, "syncPolicy.automated")
-	if automated == nil || automated["enabled"] == false {
+	if get[any](p.Data, "spec.syncPolicy.automated") == nil || automated["enabled"] == false {
 		u.note("Argo CD synced by hand, so the cluster may run something older than the files; sites get each push")
 	}
 	u.keepUnlessPruned(&base, automated == nil || automated["prune"] == true)
+	base.Guards.KeepOnRemoval, u.annotations = base.Guards.KeepOnRemoval || p.preserved, map[string]string{}
+	for _, option := range takeTexts(spec, "syncPolicy.syncOptions") {
+		honoured, _ := marks.Read(Tree{"metadata": Tree{"annotations": Tree{"argocd.argoproj.io/sync-options": option}}})
+		for _, mark := range honoured {
+			u.annotations[mark.Ours.Key] = mark.Ours.Value
+		}
+	}
 	sources := mappings(take[[]any](spec, "sources"))
 	if one := take[Tree](spec, "source"); len(sources) == 0 && one != nil {
 		sources = []Tree{one}
 	}
-	drop(spec, "project info revisionHistoryLimit syncPolicy.retry syncPolicy.syncOptions")
-	u.leftOver(spec, map[string]string{"ignoreDifferences": driftNote, "syncPolicy.managedNamespaceMetadata": "sites give a namespace only labels"})
-	deployed := slices.DeleteFunc(slices.Clone(sources), func(s Tree) bool { return s["ref"] != nil && s["path"] == nil && s["chart"] == nil })
+	if u.leftOver(spec); len(sources) == 0 {
+		u.todo(Correct, "the Application has no source")
+	}
+	deployed := slices.DeleteFunc(slices.Clone(sources), func(s Tree) bool { return s["ref"] != nil && isEmpty(s["path"]) && isEmpty(s["chart"]) })
 	u.app = nil
 	for i, source := range deployed {
 		part := u
 		if len(deployed) > 1 {
 			name := cmp.Or(get[string](source, "chart"), path.Base(path.Join(u.name, get[string](source, "path"))))
 			part = w.newUnit(u, p.Object, fmt.Sprint(u.key, i), u.name+"-"+name)
-			part.selector = u.selector
+			part.selectors, part.annotations = u.selectors, u.annotations
 			part.include(u.advice)
 		}
 		part.app = new(base)
-		(&argoSource{walk: w, u: part, application: nameOf(p.Data), all: sources, spec: merge(source)}).translate()
+		s := &argoSource{walk: w, u: part, application: nameOf(p.Data), all: sources, spec: part.review(fields.ArgoSource, source)}
+		s.environment = map[string]string{
+			"$": "$", "ARGOCD_APP_NAME": s.application, "ARGOCD_APP_NAMESPACE": base.Namespace, "ARGOCD_APP_PROJECT_NAME": get[string](p.Data, "spec.project"),
+			"ARGOCD_APP_SOURCE_PATH": textOf(source["path"]), "ARGOCD_APP_SOURCE_REPO_URL": withoutLogin(textOf(source["repoURL"])),
+			"ARGOCD_APP_SOURCE_TARGET_REVISION": textOf(source["targetRevision"]),
+		}
+		s.translate()
 	}
 }
 
@@ -62,19 +84,20 @@ func waveOf(object Tree) int {
 	return wave
 }
 
+func (w *walk) addToWave(holder *unit, object Tree) {
+	if kind := kindOf(object); kind == argoApplication || kind == argoSet {
+		if w.waves[holder] == nil {
+			w.waves[holder] = map[int][]string{}
+		}
+		w.waves[holder][waveOf(object)] = append(w.waves[holder][waveOf(object)], keyOf(kind, get[string](object, "metadata.namespace"), nameOf(object)))
+	}
+}
+
 // earlierWave returns the Applications beside p that are in the wave before its own.
 func (w *walk) earlierWave(p pending) (keys []string) {
-	latest := 0
-	for _, o := range w.objects {
-		wave := waveOf(o.Data)
-		if kind := kindOf(o.Data); (kind != argoApplication && kind != argoSet) || wave >= waveOf(p.Data) || !slices.Contains(p.parent.files, o.File) {
-			continue
-		}
-		if len(keys) == 0 || wave > latest {
-			keys, latest = nil, wave
-		}
-		if wave == latest {
-			keys = append(keys, keyOf(kindOf(o.Data), get[string](o.Data, "metadata.namespace"), nameOf(o.Data)))
+	for _, wave := range slices.Sorted(maps.Keys(w.waves[p.parent])) {
+		if wave < waveOf(p.Data) {
+			keys = w.waves[p.parent][wave]
 		}
 	}
 	return keys
@@ -87,11 +110,12 @@ type argoSource struct {
 	application string
 	all         []Tree // the Application's sources
 	spec        Tree   // what is not translated yet
+	environment map[string]string
 }
 
 func (s *argoSource) translate() {
 	u, url := s.u, take[string](s.spec, "repoURL")
-	drop(s.spec, "ref name")
+	drop(s.spec, "ref")
 	if name := take[string](s.spec, "chart"); name != "" || strings.HasPrefix(url, "oci://") {
 		s.remoteChart(url, name)
 		return
@@ -104,90 +128,35 @@ func (s *argoSource) translate() {
 		return
 	}
 	for _, name := range []string{".argocd-source.yaml", ".argocd-source-" + s.application + ".yaml"} {
-		s.spec = merge(s.spec, merge(s.read(path.Join(dir, name))...))
+		s.spec = merge(s.spec, u.review(fields.ArgoSource, merge(s.read(path.Join(dir, name))...)))
 	}
-	if plugin := take[Tree](s.spec, "plugin"); plugin != nil {
+	drop(s.spec, "repoURL path chart targetRevision") // those files cannot change them
+	if plugin := take[Tree](s.spec, "plugin"); plugin != nil && !s.runsKustomize(nameOfRef(plugin)) {
 		u.todo(Unsupported, "the plugin %s is not run", cmp.Or(nameOfRef(plugin), "that Argo CD finds"))
 	}
+	plain, isKustomization := !isEmpty(s.spec["directory"]), kustomizationIn(s.input, dir) != ""
 	switch {
-	case s.exists(dir, "Chart.yaml") && s.spec["directory"] == nil && (s.spec["helm"] != nil || kustomizationIn(s.input, dir) == ""):
+	case !isEmpty(s.spec["helm"]) || (!plain && !isKustomization && s.exists(dir, "Chart.yaml")):
 		s.helm(root, dir)
 		s.localChart(u, dir)
-	case kustomizationIn(s.input, dir) != "" && s.spec["directory"] == nil:
-		s.take(u, s.kustomize(u, dir, s.kustomizeEdits()))
+	case !plain && isKustomization:
+		s.take(u, s.kustomize(u, dir, s.kustomizeEdits(dir), nil))
 	default:
 		s.directory(dir)
 	}
-	u.leftOver(s.spec, nil)
+	u.leftOver(s.spec)
 }
 
-func (s *argoSource) remoteChart(url, name string) {
-	version, url := takeVersion(s.spec, "targetRevision"), withoutLogin(url)
-	switch {
-	case strings.HasPrefix(url, "oci://") && (name == "" || path.Base(url) == name):
-		s.u.app.Chart = ociChart(url, version)
-	case strings.Contains(url, "://"):
-		s.u.app.Chart = chart{url, name, version}
-	default: // Argo CD names a registry without its scheme
-		s.u.app.Chart = chart{"oci://" + url, name, version}
+func (s *argoSource) kustomizeEdits(dir string) Tree {
+	spec := merge(take[Tree](s.spec, "kustomize"))
+	defer func() { s.u.leftOver(Tree{"kustomize": spec}) }()
+	if take[bool](spec, "ignoreMissingComponents") {
+		spec["components"] = slices.DeleteFunc(take[[]any](spec, "components"), func(name any) bool { return kustomizationIn(s.input, path.Join(dir, textOf(name))) == "" })
 	}
-	drop(s.spec, "path")
-	s.helm("", "")
-	s.u.leftOver(s.spec, nil)
-	installsTool(s.u)
-}
-
-// helm takes the values. root and dir are empty for a chart from a repository.
-func (s *argoSource) helm(root, dir string) {
-	a := s.u.app
-	a.Release = cmp.Or(take[string](s.spec, "helm.releaseName"), s.application)
-	optional := take[bool](s.spec, "helm.ignoreMissingValueFiles")
-	for _, name := range takeTexts(s.spec, "helm.valueFiles") {
-		from := dir
-		if ref, rest, found := strings.Cut(name, "/"); found && strings.HasPrefix(ref, "$") {
-			from, name = s.referenced(ref[1:], rest), rest
-		} else if strings.HasPrefix(name, "/") {
-			from = root
-		} else if dir == "" && path.Clean(name) != "values.yaml" {
-			s.u.todo(ChartValuesFile, "the values file %s is inside the chart", name)
-		}
-		if from != "" && (!optional || s.exists(from, name)) {
-			s.addValuesFile(s.u, from, name)
-		}
+	spec["commonLabels"] = mapTexts(spec["commonLabels"], s.expand)
+	if take[bool](spec, "commonAnnotationsEnvsubst") {
+		spec["commonAnnotations"] = mapTexts(spec["commonAnnotations"], s.expand)
 	}
-	a.Values = merge(mappings(parse([]byte(take[string](s.spec, "helm.values"))))...)
-	if object := take[Tree](s.spec, "helm.valuesObject"); object != nil { // replaces values
-		a.Values = object
-	}
-	environment := strings.NewReplacer("${ARGOCD_APP_NAME}", s.application, "${ARGOCD_APP_NAMESPACE}", a.Namespace,
-		"$ARGOCD_APP_NAMESPACE", a.Namespace, "$ARGOCD_APP_NAME", s.application)
-	for _, parameter := range take[[]any](s.spec, "helm.parameters") {
-		value := environment.Replace(textOf(get[any](parameter, "value")))
-		if strings.Contains(value, "ARGOCD_") {
-			s.u.todo(MissingValues, "the value of %s comes from Argo CD's build environment", nameOfRef(parameter))
-			continue
-		}
-		s.u.setValue(a, nameOfRef(parameter), value, get[bool](parameter, "forceString"))
-	}
-	drop(s.spec, "helm.version helm.passCredentials helm.skipTests helm.kubeVersion helm.apiVersions")
-	if take[bool](s.spec, "helm.skipSchemaValidation") {
-		s.u.note("helm.skipSchemaValidation is not carried over: %s", checksNote)
-	}
-}
-
-// referenced returns the root of the source that $name stands for, or "" after a task.
-func (s *argoSource) referenced(name, file string) string {
-	for _, source := range s.all {
-		if source["ref"] == name {
-			return s.locate(s.u, get[string](source, "repoURL"), textOf(source["targetRevision"]), file)
-		}
-	}
-	s.u.todo(Correct, "no source has the ref %s", name)
-	return ""
-}
-
-func (s *argoSource) kustomizeEdits() Tree {
-	spec := get[Tree](s.spec, "kustomize")
 	edits := takeEdits(spec, "namePrefix", "nameSuffix", "namespace", "commonAnnotations", "commonLabels", "patches", "components")
 	if take[bool](spec, "labelWithoutSelector") && edits["commonLabels"] != nil {
 		edits["labels"] = []any{Tree{"pairs": take[Tree](edits, "commonLabels"), "includeTemplates": take[bool](spec, "labelIncludeTemplates")}}
@@ -197,9 +166,12 @@ func (s *argoSource) kustomizeEdits() Tree {
 		edits["replicas"] = append(get[[]any](edits, "replicas"), Tree{"name": entry["name"], "count": count})
 	}
 	for _, text := range takeTexts(spec, "images") {
-		edits["images"] = append(get[[]any](edits, "images"), imageEntry(text))
+		edits["images"] = append(get[[]any](edits, "images"), imageEntry(s.expand(text)))
+		if strings.Contains(text, "*") {
+			s.u.todo(Compare, "the * in the image %s is not filled in", text)
+		}
 	}
-	drop(spec, "version forceCommonLabels forceCommonAnnotations kubeVersion apiVersions")
+	drop(spec, "labelIncludeTemplates")
 	return edits
 }
 
@@ -237,11 +209,21 @@ func (s *argoSource) directory(dir string) {
 		}
 	}
 	included, excluded := matches("directory.include", true), matches("directory.exclude", false)
-	drop(s.spec, "directory.jsonnet")
-	if programs, _ := fs.Glob(s.input, path.Join(dir, "*.jsonnet")); len(programs) > 0 {
-		s.u.todo(Unsupported, "Jsonnet is not run: %s", programs[0])
-	}
-	s.take(s.u, s.manifests(s.u, dir, func(name string) bool {
+	accept := func(name string) bool {
 		return (recurse || !strings.Contains(name, "/")) && included(name) && !excluded(name)
+	}
+	_ = fs.WalkDir(s.input, dir, func(file string, _ fs.DirEntry, err error) error { // the caller has found the directory
+		if path.Ext(file) == ".jsonnet" && accept(strings.TrimPrefix(file, dir+"/")) {
+			s.u.todo(Unsupported, "Jsonnet is not run: %s", file)
+			return fs.SkipAll
+		}
+		return err
+	})
+	s.take(s.u, s.manifests(s.u, dir, func(name string) bool {
+		if !accept(name) {
+			return false
+		}
+		data, _ := repo.ReadFile(s.input, path.Join(dir, name)) // manifests reports it
+		return !bytes.Contains(textfile.Decode(data), []byte("+argocd:skip-file-rendering"))
 	}))
 }

@@ -10,12 +10,14 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	gotemplate "text/template"
 
 	"github.com/Masterminds/sprig/v3"
 	"github.com/gobwas/glob"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
@@ -36,8 +38,9 @@ type applicationSet struct {
 }
 
 func (w *walk) applicationSet(p pending) {
-	spec := merge(get[Tree](p.Data, "spec"))
 	u := w.newUnit(p.parent, p.Object, argoSet, nameOf(p.Data))
+	spec := u.review(fields.ArgoSet, get[Tree](p.Data, "spec"))
+	preserved := take[bool](spec, "syncPolicy.preserveResourcesOnDeletion")
 	u.app, u.dependsOn = nil, w.earlierWave(p)
 	s := &applicationSet{walk: w, u: u, goTemplate: take[bool](spec, "goTemplate"), options: takeTexts(spec, "goTemplateOptions")}
 	template, patch := take[Tree](spec, "template"), take[string](spec, "templatePatch")
@@ -54,22 +57,28 @@ func (w *walk) applicationSet(p pending) {
 				"apiVersion": p.Data["apiVersion"], "kind": "Application", "metadata": Tree{"namespace": get[string](p.Data, "metadata.namespace")},
 			})
 			w.input.places[keyOf(p.File, "Application", nameOf(object))] = u.at
-			w.queue = append(w.queue, pending{Object: Object{object, p.File}, parent: u, generated: true, selector: one.selector})
+			w.queue = append(w.queue, pending{Object: Object{object, p.File}, parent: u, generated: true, selector: one.selector, preserved: preserved})
 		}
 	}
-	drop(spec, "syncPolicy ignoreApplicationDifferences preservedFields applyNestedSelectors")
-	u.leftOver(spec, map[string]string{"strategy": wavesNote})
+	u.leftOver(spec)
 }
 
 func (s *applicationSet) generate(generator Tree) (all []parameters) {
-	generator = merge(generator)
+	for kind := range generator { // it is there even without settings
+		if entry, _ := fields.ArgoGenerator.Find(kind); entry != nil && entry.Treatment == fields.Task {
+			s.u.todo(Unsupported, "the generator %s is not read", kind)
+			return nil
+		}
+	}
+	generator = s.u.review(fields.ArgoGenerator, generator)
 	filter := s.selector(take[Tree](generator, "selector"))
 	for _, kind := range slices.Sorted(maps.Keys(generator)) {
 		spec := get[Tree](generator, kind)
 		var found []parameters
 		switch {
-		case kind == "list" && spec["elementsYaml"] == nil:
-			for _, element := range mappings(get[[]any](spec, "elements")) {
+		case kind == "list":
+			more, _ := append(parse([]byte(get[string](spec, "elementsYaml"))), nil)[0].([]any)
+			for _, element := range mappings(slices.Concat(get[[]any](spec, "elements"), more)) {
 				found = append(found, parameters{values: element})
 			}
 		case kind == "clusters":
@@ -78,12 +87,14 @@ func (s *applicationSet) generate(generator Tree) (all []parameters) {
 			found = s.gitParameters(spec)
 		case kind == "matrix":
 			found = s.matrix(mappings(get[[]any](spec, "generators")))
-		default:
-			s.u.todo(Unsupported, "the generator %s is not read", kind)
+		case kind == "merge":
+			found = s.merged(mappings(get[[]any](spec, "generators")), takeTexts(spec, "mergeKeys"))
 		}
 		for _, one := range found {
 			one.template = merge(one.template, get[Tree](spec, "template"))
-			if values, err := s.fill(spec["values"], one); err == nil && values != nil {
+			if values, err := s.fill(spec["values"], one); err != nil {
+				s.u.todo(Correct, "the generator's values fail: %v", err)
+			} else if values != nil {
 				one.values = merge(one.values, Tree{"values": values})
 			}
 			if filter.Matches(labels.Set(one.names())) {
@@ -110,14 +121,70 @@ func (s *applicationSet) matrix(generators []Tree) (all []parameters) {
 		return nil
 	}
 	for _, a := range s.generate(generators[0]) {
-		second := generators[1]
-		if filled, err := s.fill(second, a); err == nil { // otherwise the templates are for the second one's own values
-			second, _ = filled.(Tree)
-		}
+		second := s.interpolated(generators[1], a)
 		for _, b := range s.generate(second) {
 			if len(all) < maxUnits {
 				all = append(all, parameters{merge(b.values, a.values), merge(b.flat, a.flat), nil, cmp.Or(a.selector, b.selector)})
 			}
+		}
+	}
+	return all
+}
+
+// interpolated leaves those templates in the values of a generator that need its own parameters.
+func (s *applicationSet) interpolated(generator Tree, p parameters) Tree {
+	strict, all := *s, Tree{}
+	strict.options = []string{"missingkey=error"}
+	for kind := range generator {
+		spec := merge(get[Tree](generator, kind))
+		values := take[Tree](spec, "values")
+		filled, err := s.fill(spec, p)
+		if err != nil {
+			s.u.todo(Correct, "a template in the generator %s fails: %v", kind, err)
+		}
+		for key, value := range values {
+			if text, err := strict.fillText(textOf(value), p); err == nil {
+				values[key] = text
+			}
+		}
+		if spec, _ = filled.(Tree); values != nil {
+			spec["values"] = values
+		}
+		all[kind] = spec
+	}
+	return all
+}
+
+// merged lets later generators change those parameters of the first that have the same values under keys.
+func (s *applicationSet) merged(generators []Tree, keys []string) (all []parameters) {
+	if len(generators) < 2 || len(keys) == 0 {
+		s.u.todo(Correct, "a merge needs two generators and mergeKeys")
+		return nil
+	}
+	identity := func(p parameters) (values []any) {
+		top := p.values
+		if !s.goTemplate {
+			top = anyValues(p.names())
+		}
+		for _, key := range keys {
+			values = append(values, top[key])
+		}
+		return values
+	}
+	index := map[string]int{}
+	for n, generator := range generators {
+		seen := map[string]bool{}
+		for _, p := range s.generate(generator) {
+			key := fmt.Sprintf("%#v", identity(p))
+			if i, known := index[key]; seen[key] {
+				s.u.todo(Correct, "two parameter sets of a merge have the same keys")
+			} else if n == 0 {
+				p.template, index[key] = nil, len(all)
+				all = append(all, p)
+			} else if known {
+				all[i].values, all[i].flat = merge(all[i].values, p.values), merge(all[i].flat, p.flat)
+			}
+			seen[key] = true
 		}
 	}
 	return all
@@ -132,18 +199,11 @@ func (s *applicationSet) clusterParameters(spec Tree) (all []parameters) {
 	if selector.Empty() && s.homeSite(defaultSite) == defaultSite { // Argo CD's own cluster needs no Secret
 		clusters[s.home] = &cluster{name: "in-cluster", server: inCluster}
 	}
-	tree := func(from map[string]string) Tree {
-		to := Tree{}
-		for key, value := range from {
-			to[key] = value
-		}
-		return to
-	}
 	for _, site := range slices.Sorted(maps.Keys(clusters)) {
 		if c := clusters[site]; selector.Matches(labels.Set(c.labels)) {
 			all = append(all, parameters{selector: selector.String(), values: Tree{
-				"name": c.name, "nameNormalized": normalize(c.name), "server": c.server,
-				"metadata": Tree{"labels": tree(c.labels), "annotations": tree(c.annotations)},
+				"name": c.name, "nameNormalized": normalize(c.name), "server": c.server, "project": c.project,
+				"metadata": Tree{"labels": anyValues(c.labels), "annotations": anyValues(c.annotations)},
 			}})
 		}
 	}
@@ -162,7 +222,10 @@ func (s *applicationSet) gitParameters(spec Tree) (all []parameters) {
 	if len(entries) == 0 {
 		return nil
 	}
-	fixed := regexp.MustCompile(`[^/]*[*?\[{].*`).ReplaceAllString(get[string](entries[0], "path"), "")
+	if len(directories) == 0 && slices.ContainsFunc(entries, func(e Tree) bool { return strings.Contains(get[string](e, "path"), "**/") }) {
+		s.note("patterns of files are read as by Argo CD's default, where **/ stands for at least one directory")
+	}
+	fixed := wildcardPart.ReplaceAllString(get[string](entries[0], "path"), "")
 	root := s.locate(s.u, get[string](spec, "repoURL"), textOf(spec["revision"]), fixed)
 	if root == "" {
 		return nil
@@ -179,13 +242,12 @@ func (s *applicationSet) gitParameters(spec Tree) (all []parameters) {
 		default:
 			s.u.files = append(s.u.files, name)
 			data, _ := repo.ReadFile(s.input, name) // an unreadable file has no parameters, and the template then fails
-			for _, content := range parse(data) {
-				list, _ := content.([]any)
-				for _, values := range mappings(append(list, content)) {
-					one := pathParameters(spec, path.Dir(inside), path.Base(inside))
-					one.values = merge(values, one.values)
-					all = append(all, one)
-				}
+			content := append(s.old.parse(data), Tree{})[0]
+			list, _ := content.([]any)
+			for _, values := range mappings(append(list, content)) {
+				one := pathParameters(spec, path.Dir(inside), path.Base(inside))
+				one.values = merge(values, one.values)
+				all = append(all, one)
 			}
 		}
 		return err
@@ -198,8 +260,8 @@ func selects(entries []Tree, name string, isDir bool) (selected bool) {
 	for _, entry := range entries {
 		pattern := path.Clean(get[string](entry, "path"))
 		matches, _ := path.Match(pattern, name) // Argo CD passes over an invalid pattern too
-		if compiled, err := glob.Compile(strings.ReplaceAll(pattern, "**/", "*")); err == nil && !isDir {
-			matches = compiled.Match(name)
+		if compiled, err := glob.Compile(pattern); err == nil && !isDir {
+			matches = compiled.Match(name) || isWithin(name, pattern)
 		}
 		if matches && entry["exclude"] == true {
 			return false
@@ -230,7 +292,7 @@ func (p parameters) names() map[string]string {
 	var add func(prefix string, tree Tree)
 	add = func(prefix string, tree Tree) {
 		for key, value := range tree {
-			if inner, ok := value.(Tree); ok {
+			if inner := childrenOf(value); inner != nil {
 				add(prefix+key+".", inner)
 			} else {
 				all[prefix+key] = textOf(value)
@@ -284,19 +346,33 @@ func (s *applicationSet) fillText(text string, p parameters) (string, error) {
 			return tag
 		}), nil
 	}
-	functions := sprig.HermeticTxtFuncMap() // without the environment, the network and chance
-	functions["normalize"] = normalize
-	functions["toYaml"] = func(value any) string { return strings.TrimSuffix(toYAML(value), "\n") }
-	functions["fromYaml"] = func(text string) Tree { return merge(mappings(parse([]byte(text)))...) }
-	t, err := gotemplate.New("").Funcs(functions).Parse(text)
+	t := newTemplate().Funcs(gotemplate.FuncMap{
+		"normalize":     normalize,
+		"toYaml":        func(value any) string { return strings.TrimSuffix(toYAML(value), "\n") },
+		"fromYaml":      func(text string) Tree { return merge(mappings(parse([]byte(text)))...) },
+		"fromYamlArray": func(text string) any { return append(parse([]byte(text)), nil)[0] },
+	})
+	for _, option := range s.options {
+		if !slices.Contains([]string{"missingkey=error", "missingkey=zero", "missingkey=default", "missingkey=invalid"}, option) {
+			return "", fmt.Errorf("there is no option %s", option)
+		}
+		t.Option(option)
+	}
+	return execute(t, text, p.values)
+}
+
+// templateFunctions have no environment, no network and no chance.
+var templateFunctions = sync.OnceValue(sprig.HermeticTxtFuncMap)
+
+func newTemplate() *gotemplate.Template { return gotemplate.New("").Funcs(templateFunctions()) }
+
+func execute(t *gotemplate.Template, text string, data any) (string, error) {
+	t, err := t.Parse(text)
 	if err != nil {
 		return "", err
 	}
-	if slices.Contains(s.options, "missingkey=error") {
-		t.Option("missingkey=error")
-	}
 	var out boundedText
-	err = t.Execute(&out, p.values)
+	err = t.Execute(&out, data)
 	return out.String(), err
 }
 

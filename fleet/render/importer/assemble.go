@@ -2,6 +2,7 @@ package importer
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"path"
@@ -20,7 +21,7 @@ type newApp struct {
 	units     []*unit // one for each site
 	written   bool
 	dependsOn []*newApp
-	files     []string // of the new repository, outside the app's directory
+	files     map[string]bool // of the new repository, outside the app's directory
 }
 
 func (a *newApp) dir() string { return path.Join("apps", a.name) }
@@ -30,8 +31,14 @@ func (a *newApp) count(findings repo.Findings) (n int) {
 	if !a.written {
 		return len(a.tasks)
 	}
+	places := map[string]bool{}
+	for file := range a.files {
+		for ; file != copiedRoot; file = path.Dir(file) {
+			places[file] = true
+		}
+	}
 	for _, f := range findings {
-		if isWithin(f.File, a.dir()) || slices.ContainsFunc(a.files, func(file string) bool { return isWithin(file, f.File) }) ||
+		if isWithin(f.File, a.dir()) || places[f.File] ||
 			strings.Contains(f.Text, "app "+a.name+" ") {
 			n++
 		}
@@ -60,7 +67,7 @@ func assemble(units []*unit) (apps []*newApp) {
 				continue
 			}
 			if _, known := byShape[shape[u]]; !known {
-				byShape[shape[u]], apps = len(apps), append(apps, &newApp{written: u.app != nil})
+				byShape[shape[u]], apps = len(apps), append(apps, &newApp{written: u.app != nil, files: map[string]bool{}})
 			}
 			appOf[u] = byShape[shape[u]]
 			apps[appOf[u]].units = append(apps[appOf[u]].units, u)
@@ -88,7 +95,11 @@ func (u *unit) shape() string {
 	if u.app.Engine == repo.Helm { // an overlay cannot name another chart's directory
 		path = u.app.Path
 	}
-	return fmt.Sprint(u.key, toYAML(u.app.identity), path, u.app.Chart.Name == "", u.own, slices.Sorted(maps.Keys(u.values)))
+	own := sha256.New()
+	for _, name := range slices.Sorted(maps.Keys(u.own)) {
+		own.Write(append([]byte(name), u.own[name]...))
+	}
+	return fmt.Sprint(u.key, toYAML(u.app.identity), path, u.app.Chart.Name == "", u.own == nil, own.Sum(nil), slices.Sorted(maps.Keys(u.values)))
 }
 
 // siteKey names a unit among those of all sites.
@@ -138,8 +149,8 @@ func nameApps(apps []*newApp) {
 			}
 			if other := taken[name]; other != nil && isChart(other) && !charts {
 				name = validName(name + "-config")
-			} else if other != nil && u.site == "" {
-				name = validName(path.Base(path.Dir(strings.TrimPrefix(strings.Split(u.key, "//")[0], "bundle "))) + "-" + name)
+			} else if other != nil && strings.HasPrefix(u.key, "bundle ") {
+				name = validName(path.Base(path.Dir(path.Dir(strings.TrimPrefix(strings.Split(u.key, "//")[0], "bundle ")))) + "-" + name)
 			}
 			a.name = name
 			for n := 2; taken[a.name] != nil; n++ {
@@ -181,39 +192,60 @@ const mostOverlays = 8
 
 // choices returns the contents of an app with the sites that get each. The sites of one content share a selector.
 func (o *output) choices(a *newApp, contents []app) (all []choice) {
-	var sites [][]string
+	var groups [][]*unit
 	index := map[string]int{}
 	for i, content := range contents {
-		text := toYAML(content)
+		text := fmt.Sprint(toYAML(content), content.layers)
 		if _, known := index[text]; !known {
-			index[text], all, sites = len(all), append(all, choice{name: a.units[i].site, app: &contents[i]}), append(sites, nil)
+			index[text], all, groups = len(all), append(all, choice{name: a.units[i].site, app: &contents[i]}), append(groups, nil)
 		}
-		sites[index[text]] = append(sites[index[text]], a.units[i].site)
+		groups[index[text]] = append(groups[index[text]], a.units[i])
 	}
 	most := 0
 	for i := range all {
-		all[i].sites = o.selecting(sites[i], a.units[0].selector)
-		if len(sites[i]) > len(sites[most]) {
+		if all[i].sites = o.byOwnSelector(groups[i], groups[i][0].selectors); all[i].sites == nil {
+			all[i].sites = o.byName(groups[i])
+		}
+		if len(groups[i]) > len(groups[most]) {
 			most = i
 		}
 	}
-	others := choice{name: "others"}
-	if len(a.units) == len(o.sites) { // so a new site gets the app too, as most sites have it
-		others.app = all[most].app
-		all = slices.Delete(all, most, most+1)
+	// The content that most sites have comes last, so that a new site gets it too.
+	last := all[most]
+	all = slices.Delete(all, most, most+1)
+	selectors := a.units[0].selectors
+	if everywhere := o.byOwnSelector(a.units, selectors[:min(1, len(selectors))]); everywhere != nil {
+		last.sites = everywhere
+	} else if len(a.units) == len(o.sites) {
+		return append(all, choice{name: "others", app: last.app})
 	}
-	return append(all, others)
+	return append(all, last, choice{name: "others"})
 }
 
-// selecting prefers a generator's own selector, which new sites can match too, to a list of names.
-func (o *output) selecting(sites []string, generators string) labels.Requirements {
-	if selector, err := labels.Parse(generators); err == nil && generators != "" {
-		matching := slices.DeleteFunc(slices.Clone(o.sites), func(site string) bool { return !selector.Matches(labels.Set(o.siteLabels(site))) })
-		if requirements, _ := selector.Requirements(); slices.Equal(matching, slices.Sorted(slices.Values(sites))) {
-			return requirements
+// byOwnSelector returns the old tool's selectors, which new sites can match too, or nil unless they select just these units' sites.
+func (o *output) byOwnSelector(units []*unit, selectors []string) labels.Requirements {
+	selector, err := labels.Parse(strings.Join(slices.DeleteFunc(slices.Clone(selectors), func(s string) bool { return s == "" }), ","))
+	if err != nil || selector.Empty() || slices.ContainsFunc(units, func(u *unit) bool { return !selector.Matches(o.labels[u.site]) }) {
+		return nil
+	}
+	matching := 0
+	for _, site := range o.sites {
+		if selector.Matches(o.labels[site]) {
+			if matching++; matching > len(units) {
+				return nil
+			}
 		}
 	}
-	requirements, _ := labels.ParseToRequirements(o.nameLabel() + " in (" + strings.Join(sites, ",") + ")") // the names are valid
+	requirements, _ := selector.Requirements()
+	return requirements
+}
+
+func (o *output) byName(units []*unit) labels.Requirements {
+	var sites []string
+	for _, u := range units {
+		sites = append(sites, u.site)
+	}
+	requirements, _ := labels.ParseToRequirements(o.nameLabel + " in (" + strings.Join(sites, ",") + ")") // the names are valid
 	return requirements
 }
 

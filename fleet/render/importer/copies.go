@@ -41,7 +41,7 @@ func (c *copies) of(name string, ofChart bool) []byte {
 	data, generated := c.generated[name]
 	if !generated {
 		var err error
-		if data, err = repo.ReadFile(c.input, name); err != nil || slices.Contains(c.found.bundles, name) {
+		if data, err = repo.ReadFile(c.input, name); err != nil || c.bundleFiles[name] {
 			return nil // the plan reports a file that an app lacks
 		}
 	}

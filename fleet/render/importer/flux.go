@@ -11,10 +11,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fluxcd/pkg/chartutil"
 	"helm.sh/helm/v4/pkg/strvals"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/selection"
 
+	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -41,7 +43,13 @@ func (r *Repository) Flux(f Flux) string {
 		if v.Object == nil {
 			return nil
 		}
-		o := &fluxObject{translation: t, Variant: v, in: f, spec: merge(get[Tree](v.Object, "spec"))}
+		o := &fluxObject{translation: t, Variant: v, in: f, spec: t.review(fields.Section("Flux "+get[string](v.Object, "kind")), get[Tree](v.Object, "spec"))}
+		o.lookUp = func(kind, namespace, name string) Tree {
+			if found := find(v.Objects, kind, namespace, name); found != nil {
+				return found
+			}
+			return r.findSource(kind, namespace, name)
+		}
 		return o.app()
 	}
 	var choices []choice
@@ -83,6 +91,8 @@ type fluxObject struct {
 	Variant
 	in   Flux
 	spec Tree // what is not translated yet
+	// lookUp finds a source or a ConfigMap.
+	lookUp func(kind, namespace, name string) Tree
 	// locate, if set, takes the place of the guess at where a source's directory is.
 	locate func(ref Tree, dir string) string
 }
@@ -104,29 +114,11 @@ func (o *fluxObject) app() *app {
 
 // finishFlux takes the keys that HelmReleases and Kustomizations have in common, and reports the rest.
 func (t *translation) finishFlux(spec Tree, a *app) {
-	// Sites wait, retry, roll back and repair drift without being asked to.
-	drop(spec, "interval retryInterval wait waitStrategy healthChecks maxHistory storageNamespace driftDetection.mode rollback "+
-		"install.remediation install.strategy install.createNamespace install.replace upgrade.remediation upgrade.strategy "+
-		"upgrade.cleanupOnFail chart.spec.interval chart.spec.reconcileStrategy persistentClient ignoreMissingComponents "+
-		"install.serverSideApply upgrade.serverSideApply install.disableTakeOwnership upgrade.disableTakeOwnership")
-	for _, key := range []string{"install.crds", "upgrade.crds"} {
-		if strings.HasPrefix(get[string](spec, key), "Create") {
-			drop(spec, key)
-		}
-	}
 	for _, key := range []string{"timeout", "install.timeout", "upgrade.timeout"} {
 		timeout, _ := time.ParseDuration(take[string](spec, key)) // Flux's API has checked the form
 		a.allow(timeout)
 	}
-	t.leftOver(spec, map[string]string{
-		"force": forceNote, "upgrade.force": forceNote, "serviceAccountName": rightsNote,
-		"healthCheckExprs": healthNote, "test": healthNote, "install.disableWait": healthNote, "upgrade.disableWait": healthNote,
-		"install.disableWaitForJobs": healthNote, "upgrade.disableWaitForJobs": healthNote,
-		"install.disableSchemaValidation": checksNote, "upgrade.disableSchemaValidation": checksNote,
-		"install.disableOpenAPIValidation": checksNote, "upgrade.disableOpenAPIValidation": checksNote,
-		"driftDetection": driftNote, "deletionPolicy": guardsNote, "uninstall": guardsNote,
-		"chart.spec.verify": "fleet.lock pins the chart's digest, and no signature is checked",
-	})
+	t.leftOver(spec)
 }
 
 // allow gives the app the time that the old tool gave, if that is more than atoll's default.
@@ -150,44 +142,33 @@ func (o *fluxObject) helmRelease(a *app) {
 	if o.dir == o.in.App.Dir { // otherwise the old app keeps the Namespace
 		a.NamespaceLabels = get[Tree](find(o.Objects, "Namespace", "", a.Namespace), "metadata.labels")
 	}
+	a.Values = o.values()
 	o.chart(a)
-	byPath := map[string]string{}
-	for _, from := range take[[]any](o.spec, "valuesFrom") {
-		kind, name := get[string](from, "kind"), get[string](from, "name")
-		data := get[Tree](find(o.Objects, kind, o.namespace(), name), "data")
-		text, found := data[cmp.Or(get[string](from, "valuesKey"), "values.yaml")].(string)
-		at := get[string](from, "targetPath")
-		switch {
-		case kind != "ConfigMap":
-			o.todo(SecretValue, "the values from Secret %s are not carried over", name)
-		case !found:
-			o.todo(MissingValues, "the values from ConfigMap %s are not among these files", name)
-		case at != "":
-			byPath[at] = text
-		default:
-			a.Values = merge(a.Values, merge(mappings(parse([]byte(text)))...))
-		}
-	}
-	a.Values = merge(a.Values, take[Tree](o.spec, "values"))
-	for _, at := range slices.Sorted(maps.Keys(byPath)) { // Flux lets these win over values
-		text, quoted := strings.Trim(byPath[at], `"'`), strings.ContainsAny(byPath[at], `"'`)
-		o.setValue(a, at, text, quoted)
-	}
 	for _, renderer := range mappings(take[[]any](o.spec, "postRenderers")) {
-		renderer = merge(renderer)
-		a.Patches = append(a.Patches, patchesOf(take[[]any](renderer, "kustomize.patches"), "")...)
-		o.leftOver(Tree{"postRenderers": renderer}, nil)
+		a.Patches = append(a.Patches, patchesOf(get[[]any](renderer, "kustomize.patches"), "")...)
 	}
 }
 
 var largeInteger = regexp.MustCompile(`^-?[1-9][0-9]{6,}$`)
 
+// needsText reports whether a value that Helm would set as a number has to become text.
+func (t *translation) needsText(at, value string) bool {
+	if largeInteger.MatchString(value) {
+		t.note("%s is text now, because Helm prints a number of seven digits from a values file with an exponent", at)
+		return true
+	}
+	return false
+}
+
+func (t *translation) setLiteral(a *app, at, value string) {
+	if a.Values = merge(a.Values); chartutil.ReplacePathLiteralValue(a.Values, at, value) != nil { // the error could quote the value
+		t.todo(MissingValues, "the value of %s cannot be set", at)
+	}
+}
+
 // setValue does what `helm --set` does, or with asText `--set-string`.
 func (t *translation) setValue(a *app, at, value string, asText bool) {
-	if !asText && largeInteger.MatchString(value) {
-		t.note("%s is text now, because Helm prints a number of seven digits from a values file with an exponent", at)
-		asText = true
-	}
+	asText = asText || t.needsText(at, value)
 	set := strvals.ParseInto
 	if asText {
 		set = strvals.ParseIntoString
@@ -210,6 +191,9 @@ func (o *fluxObject) chart(a *app) {
 		ref = take[Tree](spec, "sourceRef")
 	}
 	name, version, source := take[string](spec, "chart"), takeVersion(spec, "version"), o.source(ref)
+	if take[string](o.spec, "chart.kind") == "OCIRepository" {
+		ref, source = Tree{"kind": "OCIRepository"}, Tree{"url": take[string](spec, "url"), "ref": take[Tree](spec, "ref")}
+	}
 	switch url, kind := get[string](source, "url"), get[string](ref, "kind"); {
 	case kind == "GitRepository" || kind == "Bucket" || kind == "ExternalArtifact":
 		a.Path = o.directory(ref, name)
@@ -219,22 +203,15 @@ func (o *fluxObject) chart(a *app) {
 	case kind == "OCIRepository":
 		tag := strings.ReplaceAll(strings.TrimPrefix(get[string](source, "ref.tag"), "latest"), "_", "+")
 		a.Chart = ociChart(url, cmp.Or(get[string](source, "ref.semver"), tag, "*"))
-		if get[string](source, "ref.digest") != "" && a.Chart.Version == "*" {
+		if digest := get[string](source, "ref.digest"); digest != "" && a.Chart.Version == "*" {
 			o.todo(ChartVersion, "the OCIRepository names the chart by its digest")
+		} else if digest != "" {
+			o.note("the chart is pinned by its tag, and not by the OCIRepository's digest")
 		}
 	default:
 		a.Chart = chart{url, name, version}
 	}
-	if a.Path == "" && (source["secretRef"] != nil || source["certSecretRef"] != nil) {
-		o.note(credentialsNote)
-	}
-	for _, file := range takeTexts(spec, "valuesFiles") {
-		if a.Path != "" {
-			a.ValuesFiles = append(a.ValuesFiles, o.directory(ref, file))
-		} else if path.Clean(file) != "values.yaml" {
-			o.todo(ChartValuesFile, "the values file %s is inside the chart", file)
-		}
-	}
+	o.valuesFiles(a, spec, Tree{"chart": name, "sourceRef": ref})
 }
 
 func ociChart(url, version string) chart {
@@ -269,6 +246,7 @@ func (o *fluxObject) kustomization(a *app) {
 		o.todo(Encrypted, "files are encrypted to the cluster's key")
 	}
 	o.keepUnlessPruned(a, take[bool](o.spec, "prune"))
+	drop(o.spec, "ignoreMissingComponents postBuild.substituteStrategy")
 	dir := path.Join(o.dir, a.Path)
 	o.reportScan(dir)
 	o.reportVariables(dir, take[[]any](o.spec, "postBuild.substituteFrom"))
@@ -299,15 +277,14 @@ func (o *fluxObject) reportScan(dir string) {
 	if kustomizationIn(o.Files, dir) != "" {
 		return
 	}
-	entries := scanAsFlux(o.Files, ".", dir, "")
+	seen := artifactFiles(o.Files, ".", dir, "")
 	var inner, ignored []string
 	for _, file := range o.yamlFiles(dir) {
 		name := strings.TrimPrefix(file, dir+"/")
-		i := slices.IndexFunc(entries, func(entry string) bool { return strings.HasPrefix(name, entry+"/") })
-		if i < 0 && !slices.Contains(entries, name) {
+		if !slices.Contains(seen, name) || path.Ext(name) == ".json" {
 			ignored = append(ignored, name)
-		} else if i >= 0 && !slices.Contains(inner, entries[i]) {
-			inner = append(inner, entries[i])
+		} else if isKustomizationFile(name) {
+			inner = append(inner, path.Dir(name))
 		}
 	}
 	if len(inner) > 0 {

@@ -4,18 +4,30 @@ import (
 	"cmp"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // startFlux reads a cluster's directory with the Kustomization that `flux bootstrap` has written for it, if there is one.
 func (w *walk) startFlux(u *unit, dir string) {
 	self := Tree{"metadata": Tree{"name": "flux-system", "namespace": "flux-system"}, "spec": Tree{"prune": true}}
-	bootstrap, _ := w.Kustomize(w.input, path.Join(dir, "flux-system")) // many repositories lack it
+	bootstrap, err := w.Kustomize(w.input, path.Join(dir, "flux-system"))
+	if file := path.Join(dir, "flux-system", "gotk-sync.yaml"); err != nil { // many repositories lack the kustomization, or both
+		for _, object := range w.read(file) {
+			bootstrap = append(bootstrap, Object{object, file})
+		}
+	}
 	for _, o := range bootstrap {
-		w.objects = append(w.objects, o)
+		w.apply(o)
+		if kindOf(o.Data) == "" && o.Data["kind"] != "Secret" && path.Base(o.File) != "gotk-components.yaml" && nameOf(o.Data) != "flux-system" {
+			u.shared.todo(Compare, "%s is left out with the directory flux-system", o.File)
+		} else if isApp(o.Data) && nameOf(o.Data) != "flux-system" {
+			w.queue = append(w.queue, pending{Object: o, written: o.Data, parent: u})
+		}
 		if kindOf(o.Data) == fluxKustomization && nameOf(o.Data) == "flux-system" {
 			self, u.files = o.Data, append(u.files, o.File)
 		}
@@ -40,31 +52,45 @@ func (w *walk) hasInputs(p pending) bool {
 func nameOfRef(ref any) string { return get[string](ref, "name") }
 
 func (w *walk) fluxKustomization(u *unit, object Tree) {
-	spec, namespace := merge(get[Tree](object, "spec")), get[string](object, "metadata.namespace")
+	spec, namespace := u.review(fields.FluxKustomization, get[Tree](object, "spec")), get[string](object, "metadata.namespace")
 	takeDependencies(u, spec, fluxKustomization, namespace)
-	ref := take[Tree](spec, "sourceRef")
-	root, dir := w.fluxDirectory(u, namespace, ref, take[string](spec, "path"))
+	inside := path.Join(".", take[string](spec, "path"))
+	root, dir, ignore := w.fluxDirectory(u, namespace, take[Tree](spec, "sourceRef"), inside)
 	if dir == "" {
-		u.app = nil
+		if u.app = nil; inside != "." { // so that a directory of that name is not taken for another start
+			u.files = append(u.files, w.old.yamlFiles(inside)...)
+		}
 		return
 	}
-	if kustomizationIn(w.input, dir) == "" {
-		ignore := get[string](w.lookUp(get[string](ref, "kind"), cmp.Or(get[string](ref, "namespace"), namespace), nameOfRef(ref)), "spec.ignore")
-		w.generated[path.Join(dir, "kustomization.yaml")] = []byte(toYAML(Tree{"resources": append([]string{}, scanAsFlux(w.input, root, dir, ignore)...)}))
+	if err := w.generateKustomization(root, dir, ignore); err != nil {
+		u.todo(Correct, "%s cannot be read: %v", dir, err)
+	}
+	if take[bool](spec, "ignoreMissingComponents") {
+		spec["components"] = slices.DeleteFunc(take[[]any](spec, "components"), func(name any) bool { return !w.exists(dir, textOf(name)) })
 	}
 	edits := takeEdits(spec, "namePrefix", "nameSuffix", "images", "components", "patches", "patchesStrategicMerge", "patchesJson6902")
+	forFlux := merge(edits)
 	if u.app.Namespace = take[string](spec, "targetNamespace"); u.app.Namespace != "" {
-		edits["namespace"] = u.app.Namespace
+		edits["namespace"], forFlux["targetNamespace"] = u.app.Namespace, u.app.Namespace
 	}
-	if metadata := take[Tree](spec, "commonMetadata"); len(metadata) > 0 {
-		p := metadataPatch(metadata)
+	if u.commonMetadata = take[Tree](spec, "commonMetadata"); !isEmpty(u.commonMetadata) {
+		p := metadataPatch(u.commonMetadata)
 		edits["patches"] = append(slices.Clone(get[[]any](edits, "patches")), Tree{"target": p.Target, "patch": p.Patch})
 	}
 	u.keepUnlessPruned(u.app, take[bool](spec, "prune"))
 	u.substitution = w.newSubstitution(take[Tree](spec, "postBuild"), namespace)
-	drop(spec, "decryption validation") // each encrypted file gets a task
+	drop(spec, "decryption") // each encrypted file gets a task
 	u.finishFlux(spec, u.app)
-	w.take(u, w.kustomize(u, dir, edits))
+	w.take(u, w.kustomize(u, dir, edits, func(text []byte) ([]byte, error) {
+		return fluxGenerate(map[string][]byte{"kustomization.yaml": text}, forFlux)
+	}))
+}
+
+func (u *unit) withCommonMetadata(object Tree) Tree {
+	if isEmpty(u.commonMetadata) {
+		return object
+	}
+	return merge(object, Tree{"metadata": u.commonMetadata})
 }
 
 func takeDependencies(u *unit, spec Tree, kind, namespace string) {
@@ -73,33 +99,56 @@ func takeDependencies(u *unit, spec Tree, kind, namespace string) {
 	}
 }
 
-// fluxDirectory returns where the input has a source, and a path in that source. Both are empty after a task.
-func (w *walk) fluxDirectory(u *unit, namespace string, ref Tree, inside string) (root, dir string) {
+// fluxDirectory returns where the input has a source and a path in it, which are empty after a task, and the source's spec.ignore.
+func (w *walk) fluxDirectory(u *unit, namespace string, ref Tree, inside string) (root, dir, ignore string) {
 	kind, name := get[string](ref, "kind"), nameOfRef(ref)
 	namespace = cmp.Or(get[string](ref, "namespace"), namespace)
 	if kind == "ExternalArtifact" {
-		if from, dir, found := w.artifactOrigin(name, inside); found {
+		if from := w.excerptOf(name); from != nil && from["kind"] != kind {
+			return w.fluxDirectory(u, namespace, from, inside)
+		}
+		if from, dir, found := w.artifactOrigin(name, inside); found && from["kind"] != kind {
+			u.shared.todo(Compare, "of an ArtifactGenerator, only the copy of the directory that holds a path is followed")
 			return w.fluxDirectory(u, namespace, from, dir)
 		}
 	}
-	source := w.lookUp(kind, namespace, name)
-	if source == nil {
-		source = find(w.old.sources, kind, namespace, name)
-	}
-	url, spec := get[string](source, "spec.url"), get[Tree](source, "spec.ref")
-	revision := cmp.Or(get[string](spec, "commit"), get[string](spec, "name"), get[string](spec, "semver"), get[string](spec, "tag"), get[string](spec, "branch"))
+	source := u.reviewSource(w.lookUpSource(u, kind, namespace, name))
+	url, spec := get[string](source, "url"), get[Tree](source, "ref")
+	revision := cmp.Or(get[string](spec, "commit"), get[string](spec, "digest"), get[string](spec, "name"), get[string](spec, "semver"),
+		get[string](spec, "tag"), get[string](spec, "branch"))
 	switch {
-	case name == "flux-system", source == nil && kind == "GitRepository" && w.exists(inside):
+	case name == "flux-system" && (kind != "GitRepository" || url == ""):
 		root = "."
+	case source == nil && kind == "GitRepository" && w.Sources[name] == nil && w.exists(path.Join(".", inside)):
+		root = "."
+		u.shared.todo(Compare, "GitRepository %s is not in this repository, and was taken for this one", name)
 	case source == nil && w.Sources[name] == nil:
 		u.todo(GiveSource, "%s %s is not in this repository, so its name stands for the URL", kind, name)
 	default:
+		if name == "flux-system" {
+			w.ownURLs = appendNew(slices.Clip(w.ownURLs), url)
+		}
 		root = w.locate(u, cmp.Or(url, name), revision, inside)
 	}
-	if get[any](source, "spec.include") != nil {
-		u.todo(Setting, "include of GitRepository %s has no equivalent", name)
+	return root, w.within(u, root, inside), get[string](source, "ignore")
+}
+
+var capture = regexp.MustCompile(`\{\w+\}`) // of a pathPattern
+
+// excerptOf returns the one source of an artifact that has whole directories of it in their own places, or nil.
+func (w *walk) excerptOf(name string) Tree {
+	for _, o := range w.objects {
+		sources := mappings(get[[]any](o.Data, "spec.sources"))
+		for _, artifact := range mappings(get[[]any](o.Data, "spec.artifacts")) {
+			named, _ := path.Match(capture.ReplaceAllString(nameOfRef(artifact), "*"), name) // an invalid name matches nothing
+			if named && len(sources) == 1 && !slices.ContainsFunc(mappings(get[[]any](artifact, "copy")), func(step Tree) bool {
+				return len(step) != 2 || step["from"] != "@"+get[string](sources[0], "alias")+strings.TrimPrefix(get[string](step, "to"), "@artifact")+"**"
+			}) {
+				return merge(Tree{"namespace": get[string](o.Data, "metadata.namespace")}, sources[0])
+			}
+		}
 	}
-	return root, w.within(u, root, inside)
+	return nil
 }
 
 // artifactOrigin follows a path through the ArtifactGenerator that makes an artifact.
@@ -127,16 +176,15 @@ func (w *walk) fluxRelease(p pending) {
 	u := w.newUnit(p.parent, p.Object, fluxRelease, nameOf(p.Data))
 	namespace := get[string](p.Data, "metadata.namespace")
 	o := &fluxObject{
-		translation: &u.translation, in: Flux{App: &repo.App{Namespace: cmp.Or(namespace, "default")}}, spec: merge(get[Tree](p.Data, "spec")),
-		Variant: Variant{Object: p.Data},
+		translation: &u.translation, in: Flux{App: &repo.App{Namespace: cmp.Or(namespace, "default")}}, Variant: Variant{Object: p.Data},
+		spec:   u.review(fields.FluxRelease, get[Tree](p.Data, "spec")),
+		lookUp: func(kind, namespace, name string) Tree { return w.lookUpSource(u, kind, namespace, name) },
 		locate: func(ref Tree, inside string) string {
-			_, dir := w.fluxDirectory(u, namespace, ref, inside)
+			_, dir, _ := w.fluxDirectory(u, namespace, ref, inside)
 			return dir
 		},
 	}
-	for _, known := range w.objects {
-		o.Objects = append(o.Objects, known.Data)
-	}
+	u.skipsCRDs = take[bool](o.spec, "install.skipCRDs") || take[string](o.spec, "install.crds") == "Skip"
 	takeDependencies(u, o.spec, fluxRelease, namespace)
 	for _, from := range get[[]any](o.spec, "valuesFrom") {
 		w.used[nameOfRef(from)] = true
@@ -148,7 +196,7 @@ func (w *walk) fluxRelease(p pending) {
 	}
 	u.files = append(u.files, u.app.ValuesFiles...)
 	p.parent.substitution.keepVariables(u, u.app.Values, get[Tree](p.written, "spec.values"))
-	p.parent.substitution.reportIn(u, p.Data)
+	p.parent.substitution.review(u, p.written)
 	switch {
 	case installsTool(u), u.app.Chart.Name != "":
 	case u.app.Path == "":
@@ -189,7 +237,7 @@ func (s *substitution) withVariables(u *unit, value, written any) any {
 		for _, r := range references(x) {
 			v := s.values[r.name]
 			filled = strings.Replace(filled, r.text, v.text, 1)
-			if v.ofSite && isVariableName(r.name) {
+			if v.ofSite && isVariableName(r.name) && !r.modified && !openValue.MatchString(v.text) {
 				kept, used[r.name] = strings.Replace(kept, r.text, "${"+r.name+"}", 1), v
 			} else {
 				kept = strings.Replace(kept, r.text, v.text, 1)

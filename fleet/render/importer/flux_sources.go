@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"path"
+	"reflect"
 	"slices"
 
+	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
@@ -19,18 +21,42 @@ func find(objects []Tree, kind, namespace, name string) Tree {
 	return nil
 }
 
-// source returns the spec of the source that ref names. Many repositories keep sources in a directory of their own.
+// source returns the converted settings of the source that ref names.
 func (o *fluxObject) source(ref Tree) Tree {
-	if o.sources == nil {
-		o.sources = []Tree{}
-		for _, name := range o.yamlFiles(".") {
-			if data, _ := repo.ReadFile(o.Files, name); bytes.Contains(data, []byte("source.toolkit.fluxcd.io")) {
-				o.sources = append(o.sources, mappings(parse(data))...)
+	return o.reviewSource(o.lookUp(get[string](ref, "kind"), cmp.Or(get[string](ref, "namespace"), o.namespace()), nameOfRef(ref)))
+}
+
+func (a *advice) reviewSource(source Tree) Tree {
+	if source == nil {
+		return nil
+	}
+	return a.review(fields.Section("Flux "+get[string](source, "kind")), get[Tree](source, "spec"))
+}
+
+// findSource searches all files, because many repositories keep sources in a directory of their own.
+func (r *Repository) findSource(kind, namespace, name string) Tree {
+	if r.sources == nil {
+		r.sources = []Tree{}
+		for _, name := range r.yamlFiles(".") {
+			if data, _ := repo.ReadFile(r.Files, name); bytes.Contains(data, []byte("source.toolkit.fluxcd.io")) {
+				r.sources = append(r.sources, mappings(parse(data))...)
 			}
 		}
 	}
-	namespace := cmp.Or(get[string](ref, "namespace"), o.namespace())
-	return get[Tree](find(slices.Concat(o.Objects, o.sources), get[string](ref, "kind"), namespace, get[string](ref, "name")), "spec")
+	return find(r.sources, kind, namespace, name)
+}
+
+// lookUpSource also takes a source that the cluster's own directories do not apply, because a person or a script may have.
+func (w *walk) lookUpSource(u *unit, kind, namespace, name string) Tree {
+	if found := w.lookUp(kind, namespace, name); found != nil || name == "flux-system" {
+		return found
+	}
+	all := w.found.sources[keyOf(kind, "", name)]
+	found := find(all, kind, namespace, name)
+	if found != nil && slices.ContainsFunc(all, func(other Tree) bool { return !reflect.DeepEqual(other["spec"], found["spec"]) }) {
+		u.todo(Compare, "the cluster applies no %s %s, and the first of several in the repository was taken", kind, name)
+	}
+	return found
 }
 
 // directory returns the path, from the new app, of a directory of a source. The root of the Flux repository is not

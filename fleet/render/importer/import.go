@@ -19,10 +19,12 @@ type Options struct {
 	Branch  string
 	// Paths are where the old tool starts. Without any, the import looks for them.
 	Paths []Path
-	// Sources has the files of other repositories and artifacts, by URL.
+	// Sources has the files of other repositories and artifacts, by URL or by URL#REVISION.
 	Sources map[string]fs.FS
-	// Clusters has Argo CD's cluster Secrets or Rancher Fleet's Cluster objects, as YAML.
+	// Clusters has Argo CD's cluster Secrets or Rancher Fleet's Clusters, ClusterGroups and GitRepos, as YAML.
 	Clusters []byte
+	// Progress, if set, hears of each step.
+	Progress func(step string)
 }
 
 // Path is a directory that a cluster syncs. Site may be empty.
@@ -61,7 +63,11 @@ type Rendered struct {
 	Objects []Tree                   // of all variants, with hooks
 	At      func(site string) []Tree // with the site's values
 	Unknown []string                 // the custom kinds that no app defines, as group/version/Kind
-	Order   []string                 // how sites order the objects differently
+	// References names the objects whose environment seems to hold secrets, but only refers to some.
+	References []string
+	// ChartCRDs names the CustomResourceDefinitions that come from a chart's directory crds.
+	ChartCRDs []string
+	Order     []string // how sites order the objects differently
 }
 
 // Result is the new repository, and what is left to do in it.
@@ -98,17 +104,39 @@ type importer struct {
 	clusters map[string]*cluster
 	advice   // about the repository as a whole
 
-	ownURL, ownRevision string            // once they are guessed
-	mounted             map[string]string // directories of other sources, by URL and revision
-	generated           map[string][]byte // the kustomizations that Flux would generate
+	old      *Repository // of input
+	gitRepos []Object
+	open     openVariables
+	// bySite finds a cluster by its name or its server.
+	bySite    map[string]string
+	nameLabel string // holds a site's own name
+
+	ownURLs     []string
+	ownRevision string            // once it is known
+	revisions   map[string]string // that each of Sources stands for
+	mounted     map[string]string // directories of other sources, by URL and revision
+	generated   map[string][]byte // the kustomizations that Flux would generate
+	builds      map[string]build  // by directory and changes
+	valid       map[string]bool   // the manifests whose syntax was checked
+	bundleFiles map[string]bool   // the options of the bundles that were read
+	plugins     map[string]bool   // whether each only runs kustomize; nil until one is needed
+}
+
+func (im *importer) progress(format string, args ...any) {
+	if im.Progress != nil {
+		im.Progress(fmt.Sprintf(format, args...))
+	}
 }
 
 // Import translates a repository. It reads o.Files, and writes nothing.
 func Import(o Options, tools Tools) (*Result, error) {
 	im := &importer{
 		Options: o, Tools: tools, input: newInput(o.Files, tools), clusters: map[string]*cluster{},
-		mounted: map[string]string{}, generated: map[string][]byte{},
+		mounted: map[string]string{}, generated: map[string][]byte{}, builds: map[string]build{}, bundleFiles: map[string]bool{},
+		valid: map[string]bool{}, bySite: map[string]string{}, revisions: map[string]string{}, ownURLs: o.Remotes, ownRevision: o.Branch,
 	}
+	im.old = &Repository{Files: im.input}
+	im.progress("looking at all files")
 	var err error
 	if im.found, err = newSurvey(o.Files); err != nil {
 		return nil, err
@@ -135,18 +163,26 @@ func Import(o Options, tools Tools) (*Result, error) {
 
 // finish writes the repository, and corrects it by what the plan says. See DESIGN.md.
 func (im *importer) finish(units []*unit) *Result {
-	out := im.write(units)
-	outcome := im.Check(out.fileSystem())
-	if flattenDiffering(out.apps, outcome) {
-		out = im.write(units)
+	for _, u := range units {
+		im.declareOpen(u)
+	}
+	var out *output
+	var outcome Outcome
+	check := func(step string, final bool) {
+		im.progress("%s", step)
+		out = im.write(units, final)
 		outcome = im.Check(out.fileSystem())
 	}
-	completeApps(out.apps, outcome)
-	out = im.write(units)
-	for name, data := range out.files { // only now, because a generator's name has a hash of the content
-		out.files[name] = withoutMarkers(data)
+	check("comparing the new apps with the old", false)
+	if im.correctDiffering(out.apps, outcome) {
+		check("comparing the corrected apps", false)
+		im.correctDiffering(out.apps, outcome)
 	}
-	outcome = im.Check(out.fileSystem())
+	completeApps(out.apps, outcome)
+	removeRepeats(out.apps, outcome)
+	removeUnknownKeys(out.apps, outcome.Findings)
+	check("planning the new repository", true)
+	outcome.Findings = slices.DeleteFunc(outcome.Findings, out.isOpen)
 	if outcome.Lock != nil {
 		out.files["fleet.lock"] = outcome.Lock
 	}
@@ -159,10 +195,10 @@ func (im *importer) finish(units []*unit) *Result {
 		}
 	}
 	for _, text := range im.notes {
-		result.Notes = append(result.Notes, Note{Text: text})
+		result.Notes = append(result.Notes, Note{Text: im.restored(text)})
 	}
 	for _, text := range slices.Sorted(maps.Keys(notes)) {
-		result.Notes = append(result.Notes, Note{text, notes[text]})
+		result.Notes = append(result.Notes, Note{im.restored(text), notes[text]})
 	}
 	return result
 }

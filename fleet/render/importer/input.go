@@ -72,7 +72,8 @@ func (in *input) prepare(name string) error {
 }
 
 // takeCharts removes helmCharts from a kustomization. Its patches get targets, because kustomize refuses a patch
-// without one whose object is gone.
+// without one whose object is gone. Its generators add no hash, which the chart's references would lack; sites restart
+// the pods that read a changed object anyway.
 func (in *input) takeCharts(name string, data []byte) []byte {
 	k := merge(mappings(parse(data))...)
 	if len(get[[]any](k, "helmCharts")) == 0 {
@@ -89,6 +90,9 @@ func (in *input) takeCharts(name string, data []byte) []byte {
 	}
 	in.charts[name] = merge(k)
 	drop(k, "helmCharts helmGlobals")
+	if k["configMapGenerator"] != nil || k["secretGenerator"] != nil {
+		k = merge(k, Tree{"generatorOptions": Tree{"disableNameSuffixHash": true}})
+	}
 	if k["resources"] == nil {
 		k["resources"] = []any{}
 	}

@@ -8,22 +8,22 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // k3sChart translates a HelmChart of K3s or RKE2, with the HelmChartConfig of the same name.
 func (w *walk) k3sChart(p pending) {
-	spec, name, namespace := merge(get[Tree](p.Data, "spec")), nameOf(p.Data), get[string](p.Data, "metadata.namespace")
+	name, namespace := nameOf(p.Data), get[string](p.Data, "metadata.namespace")
 	u := w.newUnit(p.parent, p.Object, k3sChart, name)
-	a := u.app
+	a, spec := u.app, u.review(fields.K3sChart, get[Tree](p.Data, "spec"))
 	a.Release, a.Namespace = name, cmp.Or(take[string](spec, "targetNamespace"), namespace, "kube-system")
-	config := merge(get[Tree](w.lookUp("HelmChartConfig", namespace, name), "spec"))
+	config := u.review(fields.K3sChartConfig, get[Tree](w.lookUp("HelmChartConfig", namespace, name), "spec"))
 	for _, from := range []Tree{spec, config} {
 		a.Values = merge(a.Values, merge(mappings(parse([]byte(take[string](from, "valuesContent"))))...), take[Tree](from, "values"))
 		for _, secret := range take[[]any](from, "valuesSecrets") {
 			u.todo(SecretValue, "the values from Secret %s are not carried over", nameOfRef(secret))
 		}
-		drop(from, "failurePolicy serverSide forceConflicts")
 	}
 	set := take[Tree](spec, "set")
 	for _, at := range slices.Sorted(maps.Keys(set)) {
@@ -33,10 +33,7 @@ func (w *walk) k3sChart(p pending) {
 	timeout, _ := time.ParseDuration(take[string](spec, "timeout")) // the API has checked the form
 	a.allow(timeout)
 	w.k3sSource(u, spec)
-	drop(spec, "createNamespace helmVersion bootstrap takeOwnership jobImage backOffLimit podSecurityContext securityContext driver authPassCredentials")
-	u.leftOver(merge(spec, config), map[string]string{
-		"authSecret": credentialsNote, "dockerRegistrySecret": credentialsNote, "repoCA": credentialsNote, "repoCAConfigMap": credentialsNote,
-	})
+	u.leftOver(merge(spec, config))
 	u.note("deleting a HelmChart uninstalls its release: in a cluster that you adopt, annotate it with `helmcharts.helm.cattle.io/unmanaged` first")
 	installsTool(u)
 }

@@ -1,56 +1,103 @@
 package importer
 
 import (
-	"bytes"
 	"cmp"
-	"io/fs"
+	"fmt"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/fluxcd/pkg/sourceignore"
-	"github.com/go-git/go-git/v5/plumbing/format/gitignore"
-
+	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/layerfs"
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
-// kustomize makes a kustomization the unit's app, and returns what the old tool builds of it. Both Flux and Argo CD
-// write their settings into the kustomization before they build it; edits has those.
-func (w *walk) kustomize(u *unit, dir string, edits Tree) []Object {
+// build is the result of kustomize, which the clusters with the same settings share.
+type build struct {
+	objects      []Object
+	read         []string
+	err          error
+	addsMetadata bool
+}
+
+// kustomize makes a kustomization the unit's app, and returns what the old tool builds of it. Both Flux and Argo CD write
+// their settings into the kustomization before they build it: edits has those, and edit is the tool's own code for that, or nil.
+func (w *walk) kustomize(u *unit, dir string, edits Tree, edit func([]byte) ([]byte, error)) []Object {
 	u.app.Engine, u.app.Path, u.wrapper = repo.Kustomize, dir, edits
-	w.input.reads = map[string]bool{}
-	files, file := layerfs.New(w.input), kustomizationIn(w.input, dir)
-	var k Tree
-	if file != "" {
-		k = merge(w.read(file)...)
-	} else {
-		file = path.Join(dir, "kustomization.yaml")
-		k = merge(mappings(parse(w.generated[file]))...)
-		files.Add(file, w.generated[file])
-		w.input.reads[file] = true
+	file, key := cmp.Or(kustomizationIn(w.input, dir), path.Join(dir, "kustomization.yaml")), fmt.Sprint(dir, edit == nil, edits)
+	b, known := w.builds[key]
+	if !known {
+		b = w.build(file, edits, edit)
+		w.builds[key] = b
 	}
-	if len(edits) > 0 {
-		files.Add(file, []byte(toYAML(edited(k, edits))))
-	}
-	objects, err := w.Kustomize(files, dir)
-	if err != nil {
+	if b.err != nil {
 		try := Correct
-		if strings.Contains(err.Error(), "://") {
+		if strings.Contains(b.err.Error(), "://") {
 			try = GiveBase
 		}
-		u.todo(try, "%s cannot be built: %v", dir, err)
+		u.todo(try, "%s cannot be built: %v", dir, b.err)
 		return nil
 	}
-	read := slices.Sorted(maps.Keys(w.input.reads))
-	u.files = append(u.files, read...)
-	for _, name := range read {
+	u.files = append(u.files, b.read...)
+	if b.addsMetadata {
+		u.note("buildMetadata has no effect: objects get no labels or annotations about their origin")
+	}
+	for _, name := range b.read {
 		if charts := w.input.charts[name]; charts != nil {
-			w.inflatedCharts(u, name, charts, edited(k, edits))
+			w.inflatedCharts(u, name, charts, edited(merge(w.read(file)...), edits), b.objects)
 		}
 	}
-	return objects
+	return b.objects
+}
+
+func (w *walk) build(file string, edits Tree, edit func([]byte) ([]byte, error)) (b build) {
+	dir, text := path.Dir(file), w.generated[file]
+	if visits := w.countVisits(dir, map[string]int{}); visits > maxVisits {
+		return build{err: fmt.Errorf("it includes kustomizations more than %d times", maxVisits)}
+	}
+	w.input.reads = map[string]bool{file: true}
+	if text == nil {
+		text, b.err = repo.ReadFile(w.input, file)
+	}
+	switch {
+	case b.err != nil:
+	case edit != nil && len(edits) > 0:
+		text, b.err = edit(text)
+	case len(edits) > 0:
+		text = []byte(toYAML(edited(merge(mappings(parse(text))...), edits)))
+	}
+	if b.err == nil {
+		files := layerfs.New(w.input)
+		files.Add(file, text)
+		b.objects, b.err = w.Kustomize(files, dir)
+	}
+	b.addsMetadata = !isEmpty(merge(w.read(file)...)["buildMetadata"])
+	b.read = slices.Sorted(maps.Keys(w.input.reads))
+	return b
+}
+
+// maxVisits ends bases that double at each level, for which kustomize would need hours.
+const maxVisits = 2000
+
+// countVisits returns how many kustomizations a build reads, each as often as it is included.
+func (w *walk) countVisits(dir string, counted map[string]int) int {
+	if _, known := counted[dir]; known {
+		return counted[dir]
+	}
+	counted[dir] = 0 // the build reports a cycle
+	k, count := merge(mappings(w.old.parse(w.generated[path.Join(dir, "kustomization.yaml")]))...), 1
+	if file := kustomizationIn(w.input, dir); file != "" {
+		k = merge(w.read(file)...)
+	} else if len(k) == 0 {
+		return 0
+	}
+	for _, entry := range slices.Concat(takeTexts(k, "resources"), takeTexts(k, "bases"), takeTexts(k, "components")) {
+		count = min(count+w.countVisits(path.Join(dir, entry), counted), maxVisits+1)
+	}
+	counted[dir] = count
+	return count
 }
 
 // edited adds to the lists of a kustomization, and replaces its other keys and its images of the same name.
@@ -74,7 +121,7 @@ func edited(k, edits Tree) Tree {
 func takeEdits(spec Tree, keys ...string) Tree {
 	edits := Tree{}
 	for _, key := range keys {
-		if value := take[any](spec, key); value != nil && value != "" {
+		if value := take[any](spec, key); !isEmpty(value) {
 			edits[key] = value
 		}
 	}
@@ -87,25 +134,35 @@ func metadataPatch(metadata Tree) patch {
 }
 
 // inflatedCharts makes apps of the helmCharts of a kustomization. top is the kustomization at which the build began.
-func (w *walk) inflatedCharts(parent *unit, file string, k, top Tree) {
+func (w *walk) inflatedCharts(parent *unit, file string, k, top Tree, beside []Object) {
 	dir := path.Dir(file)
 	if path.Join(parent.app.Path) == dir {
 		k = edited(k, parent.wrapper)
 	}
+	if k["configMapGenerator"] != nil || k["secretGenerator"] != nil {
+		parent.note("generated objects have no hash in their names, so that the chart's references find them")
+	}
 	for _, entry := range mappings(get[[]any](k, "helmCharts")) {
-		entry = merge(entry)
+		u := w.newUnit(parent, Object{File: file}, "chart of "+parent.key, cmp.Or(get[string](entry, "releaseName"), nameOfRef(entry)))
+		u.selectors, u.annotations, u.at = parent.selectors, parent.annotations, w.input.lineWith(file, "helmCharts")
+		entry = u.review(fields.KustomizeChart, entry)
 		name, release := take[string](entry, "name"), take[string](entry, "releaseName")
-		u := w.newUnit(parent, Object{File: file}, "chart of "+parent.key, cmp.Or(release, name))
-		u.selector, u.at = parent.selector, w.input.lineWith(file, "helmCharts")
+		u.skipsCRDs, u.app.APIVersions = !take[bool](entry, "includeCRDs"), takeTexts(entry, "apiVersions")
 		a := u.app
 		a.Release, a.RunHooks, a.Guards = cmp.Or(release, "release-name"), parent.app.RunHooks, parent.app.Guards
-		a.Namespace = cmp.Or(get[string](top, "namespace"), get[string](k, "namespace"), get[string](entry, "namespace"), parent.app.Namespace)
-		for _, values := range append([]string{take[string](entry, "valuesFile")}, takeTexts(entry, "additionalValuesFiles")...) {
-			if values != "" {
-				w.addValuesFile(u, dir, values)
-			}
+		a.Namespace = cmp.Or(get[string](entry, "namespace"), get[string](top, "namespace"), get[string](k, "namespace"), parent.app.Namespace)
+		if values := take[string](entry, "valuesFile"); values != "" {
+			w.addValuesFile(u, dir, values)
 		}
 		a.Values = take[Tree](entry, "valuesInline")
+		for _, values := range takeTexts(entry, "additionalValuesFiles") { // these win over the inline values
+			w.addValuesFile(u, dir, values)
+			a.Values = filter(a.Values, merge(w.read(path.Join(dir, values))...), func(inFile, _ bool) bool { return !inFile })
+		}
+		w.reportHashedNames(u, beside, entry["repo"] == nil)
+		if outer := cmp.Or(parent.app.Namespace, a.Namespace); outer != a.Namespace {
+			u.todo(Compare, "objects of the chart that name no namespace go to %s, and with some versions of kustomize went to %s", a.Namespace, outer)
+		}
 		w.transformChart(u, dir, k, 0)
 		if path.Join(parent.app.Path) != dir {
 			w.transformChart(u, parent.app.Path, top, 0)
@@ -115,9 +172,25 @@ func (w *walk) inflatedCharts(parent *unit, file string, k, top Tree) {
 		} else {
 			w.localChart(u, path.Join(dir, cmp.Or(get[string](k, "helmGlobals.chartHome"), "charts"), name))
 		}
-		drop(entry, "namespace version includeCRDs skipTests kubeVersion apiVersions")
-		u.leftOver(entry, nil)
+		drop(entry, "namespace version valuesMerge")
+		u.leftOver(entry)
 		installsTool(u)
+	}
+}
+
+var hashedName = regexp.MustCompile(`^(.+)-[bcdfghkmt2456789]{10}$`)
+
+// reportHashedNames names the generated objects that a chart may refer to: kustomize no longer adds the hash to its references.
+func (w *walk) reportHashedNames(u *unit, beside []Object, isLocal bool) {
+	values := toYAML(u.app.Values)
+	for _, file := range u.app.ValuesFiles {
+		values += toYAML(w.read(file))
+	}
+	for _, o := range beside {
+		name := hashedName.FindStringSubmatch(nameOf(o.Data))
+		if name != nil && (o.Data["kind"] == "ConfigMap" || o.Data["kind"] == "Secret") && (isLocal || strings.Contains(values, name[1])) {
+			u.todo(ChartOutput, "the chart's references to the generated %s %s no longer get its hash", o.Data["kind"], name[1])
+		}
 	}
 }
 
@@ -146,7 +219,11 @@ func (w *walk) transformChart(u *unit, dir string, k Tree, depth int) {
 		}
 		return onlyMetadata
 	})
-	maps.DeleteFunc(get[Tree](k, "commonAnnotations"), func(key string, _ any) bool { return strings.HasPrefix(key, "argocd.argoproj.io/") })
+	if annotations := get[Tree](k, "commonAnnotations"); len(annotations) > 0 &&
+		!slices.ContainsFunc(slices.Collect(maps.Keys(annotations)), func(key string) bool { return !toolMark.MatchString(key) }) {
+		// kustomize also puts them on pod templates, where marks mean nothing.
+		u.app.Patches = append(u.app.Patches, metadataPatch(Tree{"annotations": take[Tree](k, "commonAnnotations")}))
+	}
 	for _, key := range strings.Fields("namePrefix nameSuffix commonLabels commonAnnotations labels images replicas replacements " +
 		"patchesStrategicMerge patchesJson6902 transformers") {
 		if len(childrenOf(k[key])) > 0 || get[string](k, key) != "" {
@@ -162,65 +239,4 @@ func (w *walk) addValuesFile(u *unit, dir, name string) {
 		return
 	}
 	u.app.ValuesFiles, u.files = append(u.app.ValuesFiles, file), append(u.files, file)
-}
-
-// scanAsFlux returns the entries of the kustomization that Flux generates for a directory without one: its manifests,
-// and the directories that have a kustomization. root is that of the source, and ignore its spec.ignore.
-func scanAsFlux(files fs.FS, root, dir, ignore string) (entries []string) {
-	rules := ignoreRules{files, ".sourceignore", root}
-	always := strings.Join([]string{sourceignore.ExcludeVCS, sourceignore.ExcludeCI, sourceignore.ExcludeExtra}, ",")
-	_ = fs.WalkDir(files, dir, func(name string, e fs.DirEntry, err error) error { // the build reports a missing directory
-		if err != nil || name == dir {
-			return err
-		}
-		entry := strings.TrimPrefix(name, dir+"/")
-		ignored := rules.match(name, e.IsDir(), strings.ReplaceAll(always, ",", "\n"), ignore)
-		bootstrap := e.Name() == "flux-system" && (rules.exists(name, "gotk-sync.yaml") || path.Base(path.Dir(path.Dir(name))) == "clusters")
-		switch {
-		case !e.IsDir():
-			if !ignored && (path.Ext(name) == ".yaml" || path.Ext(name) == ".yml") {
-				entries = append(entries, entry)
-			}
-		case e.Name() == ".git", bootstrap:
-			return fs.SkipDir
-		case kustomizationIn(files, name) != "":
-			if !rules.match(kustomizationIn(files, name), false, "", ignore) {
-				entries = append(entries, entry)
-			}
-			return fs.SkipDir
-		}
-		return nil
-	})
-	return entries
-}
-
-// ignoreRules are the files of one name that exclude others as .gitignore does, in root and below.
-type ignoreRules struct {
-	files      fs.FS
-	name, root string
-}
-
-func (r ignoreRules) exists(name ...string) bool {
-	_, err := fs.Stat(r.files, path.Join(name...))
-	return err == nil
-}
-
-// match also applies the lines of first and last, as if they were in root.
-func (r ignoreRules) match(name string, isDir bool, first, last string) bool {
-	parts := strings.Split(strings.TrimPrefix(name, r.root+"/"), "/")
-	var patterns []gitignore.Pattern
-	add := func(text []byte, domain []string) {
-		for line := range bytes.Lines(text) {
-			if line := strings.TrimSpace(string(line)); line != "" && !strings.HasPrefix(line, "#") {
-				patterns = append(patterns, gitignore.ParsePattern(line, domain))
-			}
-		}
-	}
-	add([]byte(first), nil)
-	for i := range parts {
-		text, _ := repo.ReadFile(r.files, path.Join(r.root, path.Join(parts[:i]...), r.name)) // most directories have none
-		add(text, parts[:i])
-	}
-	add([]byte(last), nil)
-	return gitignore.NewMatcher(patterns).Match(parts, isDir)
 }

@@ -1,8 +1,8 @@
 // Package importer translates the repositories of Flux, Argo CD, Rancher Fleet and K3s into atoll's. Import writes a whole
 // repository; Flux and Rancher give one app.yaml, for the messages of a plan. DESIGN.md explains the import.
 //
-// A translation takes the keys that it understands out of its input. Whatever remains becomes a task or a note, so no
-// setting is lost silently. Values that look like secrets are left out.
+// Each setting is held against the table of package fields, and whatever a translation does not take becomes a task or
+// a note. Values that look like secrets are left out.
 package importer
 
 import (
@@ -23,6 +23,7 @@ type Repository struct {
 	// IsSecret reports whether a value must not be printed. It is nil if Files has no such value.
 	IsSecret func(key, value string) bool
 
+	parsed  map[string][]any  // by text
 	sources []Tree            // Flux's, in all files; nil until one is needed
 	byName  map[string][]Tree // the ConfigMaps of all files, likewise
 }
@@ -45,6 +46,7 @@ type identity struct {
 	DependsOn       []string            `yaml:"dependsOn,omitempty,flow"`
 	Guards          guards              `yaml:"guards,omitempty"`
 	Strategy        strategy            `yaml:"strategy,omitempty"`
+	Allow           allow               `yaml:"allow,omitempty"`
 	RunHooks        bool                `yaml:"runHooks,omitempty"`
 	APIVersions     []string            `yaml:"apiVersions,omitempty"`
 	Substitute      wire.Substitution   `yaml:"substitute,omitempty"`
@@ -67,6 +69,9 @@ type (
 	target  struct{ Sites string }
 	guards  struct {
 		KeepOnRemoval bool `yaml:"keepOnRemoval"`
+	}
+	allow struct {
+		ClearText []string `yaml:"clearText,flow"`
 	}
 	strategy struct {
 		Deadline string `yaml:"progressDeadline,omitempty"`

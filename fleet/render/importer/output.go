@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/labels"
+
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render/layerfs"
 	"github.com/atollhq/atoll/fleet/render/marks"
@@ -25,6 +27,9 @@ type output struct {
 	files map[string][]byte
 	apps  []*newApp
 	sites []string
+	// final is set once the markers have done their work. Until then a generator's hash depends on them.
+	final  bool
+	labels map[string]labels.Set // by site
 	// variables are the values for the site files, by site, variable and app.
 	variables map[string]map[string]map[string]any
 }
@@ -37,11 +42,12 @@ func (o *output) fileSystem() fs.FS {
 	return files
 }
 
-func (im *importer) write(units []*unit) *output {
-	o := &output{importer: im, files: map[string][]byte{}, apps: assemble(units), variables: map[string]map[string]map[string]any{}}
+func (im *importer) write(units []*unit, final bool) *output {
+	o := &output{importer: im, final: final, labels: map[string]labels.Set{}, files: map[string][]byte{}, apps: assemble(units), variables: map[string]map[string]map[string]any{}}
 	o.sites = slices.Collect(maps.Keys(im.clusters))
-	general := im.advice
+	general := advice{tasks: slices.Concat(im.tasks, openTasks(units))}
 	for _, u := range units {
+		general.include(u.shared)
 		if u.site != "" && (u.app != nil || len(u.tasks) > 0) {
 			o.sites = append(o.sites, u.site)
 		}
@@ -51,6 +57,9 @@ func (im *importer) write(units []*unit) *output {
 	}
 	slices.Sort(o.sites)
 	o.sites = slices.Compact(o.sites)
+	for _, site := range o.sites {
+		o.labels[site] = o.siteLabels(site)
+	}
 	copies := o.newCopies(units)
 	for _, a := range o.apps {
 		for _, u := range a.units {
@@ -66,7 +75,20 @@ func (im *importer) write(units []*unit) *output {
 	versions := schema.Versions()
 	o.files[repo.FleetFile] = []byte("# yaml-language-server: $schema=.atoll/fleet.schema.json\nfleet: 1\n" +
 		"kubernetes: \"" + versions[len(versions)-1] + "\" # the oldest version that any site runs; Helm charts are rendered for it\n" + tasksText(general.tasks))
+	for name, data := range o.files {
+		if openValue.Match(data) {
+			data = []byte(im.restored(string(data)))
+		}
+		if o.files[name] = data; final {
+			o.files[name] = withoutMarkers(data)
+		}
+	}
 	return o
+}
+
+// isOpen holds for the plan's findings about the variables that one task of fleet.yaml asks for.
+func (o *output) isOpen(f repo.Finding) bool {
+	return f.Key == "variables" && strings.HasPrefix(f.File, repo.SitesFolder+"/") && strings.Contains(f.Text, " has no value for ")
 }
 
 func tasksText(tasks []task) string {
@@ -78,13 +100,20 @@ func tasksText(tasks []task) string {
 
 func (o *output) writeApp(a *newApp, copies *copies) {
 	contents, values := make([]app, len(a.units)), make([]map[string]siteValue, len(a.units))
+	wrappers := map[string]string{} // the first site of each
+	for _, u := range slices.Backward(a.units) {
+		wrappers[wrapperOf(u, "../..")] = u.site
+	}
 	for i, u := range a.units {
-		contents[i], values[i] = o.place(a, u, copies), maps.Clone(u.values)
+		contents[i], values[i] = o.place(a, u, copies, wrappers), maps.Clone(u.values)
+		if contents[i].Patches = slices.Concat(contents[i].Patches, u.removals); len(u.annotations) > 0 {
+			contents[i].Patches = append(contents[i].Patches, metadataPatch(Tree{"annotations": u.annotations}))
+		}
 	}
 	all := contents[0]
 	if a.units[0].site != "" {
 		valuesToVariables(contents, values)
-		t := &translation{Repository: o.repository()}
+		t := &translation{Repository: o.old}
 		all = t.combine(o.choices(a, contents))
 		a.include(t.advice)
 	}
@@ -103,12 +132,17 @@ func (o *output) writeApp(a *newApp, copies *copies) {
 	}
 	text := withSiteName(toYAML(all))
 	a.tasks = appendNew(a.tasks, o.input.tasksIn([]byte(text))...)
+	if strings.Contains(text, ciphertext) {
+		old := advice{at: a.units[0].at}
+		old.todo(SecretValue, "the values that begin with ENC[ are encrypted to the cluster's key, and only the old file can be decrypted")
+		a.include(old)
+	}
 	header := "# yaml-language-server: $schema=../../.atoll/app.schema.json\n# Imported from " + repo.Printable(a.units[0].at) + "\n"
 	o.files[path.Join(a.dir(), repo.AppFile)] = []byte(header + noteComments(a.notes) + text + tasksText(a.tasks))
 }
 
 // place writes a unit's files, and returns its app with the paths from the app's directory.
-func (o *output) place(a *newApp, u *unit, copies *copies) app {
+func (o *output) place(a *newApp, u *unit, copies *copies, wrappers map[string]string) app {
 	written := func(name string, data []byte) {
 		a.tasks = appendNew(a.tasks, o.input.tasksIn(data)...)
 		if bytes.Contains(data, []byte(ciphertext)) {
@@ -128,9 +162,9 @@ func (o *output) place(a *newApp, u *unit, copies *copies) app {
 		switch {
 		case u.flattened: // a generator may have encoded a marker
 			a.tasks = appendNew(a.tasks, o.input.tasksIn(data)...)
-		case u.own == nil && data != nil:
+		case u.own == nil && data != nil && !a.files[path.Join(copiedRoot, name)]:
 			written(path.Join(copiedRoot, name), data)
-			a.files = append(a.files, path.Join(copiedRoot, name))
+			a.files[path.Join(copiedRoot, name)] = true
 		}
 	}
 	moved := *u.app
@@ -143,9 +177,8 @@ func (o *output) place(a *newApp, u *unit, copies *copies) app {
 	}
 	if wrapper := wrapperOf(u, "../.."); wrapper != "" {
 		moved.Path = "."
-		if slices.ContainsFunc(a.units, func(other *unit) bool { return wrapperOf(other, "../..") != wrapper }) {
-			first := slices.IndexFunc(a.units, func(other *unit) bool { return wrapperOf(other, "../..") == wrapper })
-			moved.Path, wrapper = a.units[first].site, wrapperOf(u, "../../..")
+		if len(wrappers) > 1 {
+			moved.Path, wrapper = wrappers[wrapper], wrapperOf(u, "../../..")
 		}
 		written(path.Join(a.dir(), moved.Path, "kustomization.yaml"), []byte(wrapper))
 	}
@@ -212,7 +245,9 @@ func (o *output) declare(a *newApp, values []map[string]siteValue) map[string]va
 			if o.variables[u.site][name] == nil {
 				o.variables[u.site][name] = map[string]any{}
 			}
-			o.variables[u.site][name][a.name] = typed(kind, texts[i])
+			if o.variables[u.site][name][a.name] = typed(kind, texts[i]); o.final && values[i][name].openIn != "" {
+				o.variables[u.site][name][a.name] = nil
+			}
 		}
 	}
 	return declared
@@ -238,7 +273,7 @@ func (o *output) mentions(a *newApp, text string) bool {
 			}
 		}
 	}
-	return slices.ContainsFunc(a.files, func(name string) bool { return bytes.Contains(o.files[name], []byte(text)) })
+	return slices.ContainsFunc(slices.Collect(maps.Keys(a.files)), func(name string) bool { return bytes.Contains(o.files[name], []byte(text)) })
 }
 
 // substitutionOf keeps atoll from replacing text that the old tool has left alone.
@@ -263,7 +298,7 @@ func (o *output) writeSites() {
 		o.notes = appendNew(o.notes, "the repository names no cluster: declare the sites in sites/sites.yaml, or import again with `--clusters FILE`")
 	}
 	for _, site := range o.sites {
-		variables := map[string]any{}
+		variables, missing := map[string]any{}, ""
 		for name, byApp := range o.variables[site] {
 			first := byApp[slices.Min(slices.Collect(maps.Keys(byApp)))]
 			shared := !o.hasDefault(name)
@@ -274,11 +309,17 @@ func (o *output) writeSites() {
 				variables[cmp.Or(pick(shared, name), app+"."+name)] = value
 			}
 		}
+		for _, name := range slices.Sorted(maps.Keys(variables)) {
+			if variables[name] == nil {
+				missing += "# To add under variables: " + name + "\n"
+				delete(variables, name)
+			}
+		}
 		o.files[path.Join(repo.SitesFolder, site+".yaml")] = []byte("# yaml-language-server: $schema=../.atoll/site.schema.json\n" + toYAML(struct {
 			Site      string
 			Labels    map[string]string
 			Variables map[string]any `yaml:",omitempty"`
-		}{site, o.siteLabels(site), variables}))
+		}{site, o.labels[site], variables}) + missing)
 	}
 }
 
@@ -286,7 +327,8 @@ func (o *output) writeSites() {
 func (o *output) hasDefault(name string) bool {
 	return slices.ContainsFunc(o.apps, func(a *newApp) bool {
 		_, uses := a.units[0].values[name]
-		return uses && a.written && o.variables[a.units[0].site][name][a.name] == nil
+		_, ofSite := o.variables[a.units[0].site][name][a.name]
+		return uses && a.written && !ofSite
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
@@ -43,7 +44,7 @@ func (r *Repository) Rancher(file string) (text string, obsolete []string, ok bo
 		return "", nil, false
 	}
 	b := &bundle{translation: &translation{Repository: r, dir: path.Dir(file)}}
-	all := b.translate(options)
+	all := b.translate(b.reviewOptions(options))
 	obsolete = []string{path.Base(file)}
 	if all.Engine == repo.Raw {
 		obsolete = append(obsolete, b.obsoleteOverlays()...)
@@ -53,11 +54,25 @@ func (r *Repository) Rancher(file string) (text string, obsolete []string, ok bo
 
 func withSiteName(text string) string { return clusterName.ReplaceAllLiteralString(text, "${site}") }
 
+// reviewOptions returns the converted options of a fleet.yaml, with its targets at the start of targetCustomizations.
+func (a *advice) reviewOptions(options Tree) Tree {
+	options = a.review(fields.RancherBundle, options)
+	var entries []any
+	for _, entry := range mappings(slices.Concat(take[[]any](options, "targets"), take[[]any](options, "targetCustomizations"))) {
+		entries = append(entries, a.review(fields.RancherTarget, entry))
+	}
+	options["targetCustomizations"] = entries
+	return options
+}
+
 // translate uses up the options.
 func (b *bundle) translate(options Tree) app {
 	var ok bool
 	b.overrides = take[[]any](options, "overrideTargets")
-	entries := mappings(slices.Concat(take[[]any](options, "targetCustomizations"), take[[]any](options, "targets")))
+	entries := mappings(take[[]any](options, "targetCustomizations"))
+	if take[string](options, "targetCustomizationMode") == "AllMatches" && len(entries) > 1 {
+		b.todo(GiveGitRepos, "without the clusters, only the first of the matching targetCustomizations is carried over")
+	}
 	if len(entries) > maxSets {
 		b.todo(ManySites, "only %d of the targetCustomizations are carried over", maxSets)
 		entries = entries[:maxSets]
@@ -65,6 +80,7 @@ func (b *bundle) translate(options Tree) app {
 	b.preferValuesFiles(options, options)
 	var choices []choice
 	for i, entry := range entries {
+		entry = merge(entry)
 		name := strings.Trim(notInName.ReplaceAllString(strings.ToLower(take[string](entry, "name")), "-"), "-")
 		c := choice{name: cmp.Or(name, fmt.Sprint("target-", i+1))}
 		if c.sites, ok = b.selector(entry); !ok {
@@ -80,12 +96,29 @@ func (b *bundle) translate(options Tree) app {
 	if others.Engine == repo.Raw && slices.ContainsFunc(choices, func(c choice) bool { return c.app != nil && c.app.Engine == repo.Kustomize }) {
 		others = nil // the directory holds nothing but kustomizations for the targets
 	}
-	all := b.combine(append(choices, choice{name: "others", app: others}))
+	choices = append(choices, choice{name: "others", app: others})
+	if len(b.layers) > 0 && !slices.ContainsFunc(b.manifests("."), func(name string) bool {
+		return !isWithin(name, "overlays") && slices.ContainsFunc(b.read(path.Join(b.dir, name)), isObject)
+	}) {
+		for i, c := range choices { // only the sites with an overlay get any objects
+			if c.app != nil && c.app.Engine == repo.Raw && len(c.app.layers) == 0 {
+				choices[i].app = nil
+			}
+		}
+	}
+	all := b.combine(choices)
 	if all.Path == "." {
 		all.Path = ""
 	}
 	if template.MatchString(clusterName.ReplaceAllString(toYAML(all), "")) {
 		b.todo(Template, "the values have templates for a cluster's labels or values")
+	}
+	for _, c := range append(slices.Clone(all.Overlays), overlay{content: all.content}) {
+		for _, name := range c.ValuesFiles {
+			if template.MatchString(toYAML(b.read(path.Join(b.dir, name)))) {
+				b.todo(Template, "%s has templates for a cluster's name, labels or values", name)
+			}
+		}
 	}
 	all.Targets = b.narrow(all.Targets)
 	return all
@@ -119,12 +152,19 @@ func (b *bundle) narrow(own []target) (both []target) {
 	return both
 }
 
-// customized merges an entry of targetCustomizations over the bundle's options. Two lists add up.
+// customized merges an entry of targetCustomizations over the bundle's options. Empty settings change nothing, and lists add up.
 func (b *bundle) customized(options, entry Tree) Tree {
+	entry = withoutEmpty(entry)
+	for _, key := range []string{"helm", "kustomize"} {
+		if inner := get[Tree](entry, key); inner != nil {
+			entry[key] = withoutEmpty(inner)
+		}
+	}
 	all := merge(options, entry)
-	for parent, key := range map[string]string{"helm": "valuesFiles", "yaml": "overlays"} {
+	for _, at := range []string{"helm.valuesFiles", "helm.valuesFrom", "yaml.overlays"} {
+		parent, key, _ := strings.Cut(at, ".")
 		if inner := get[Tree](all, parent); inner[key] != nil {
-			inner[key] = slices.Concat(get[[]any](options[parent], key), get[[]any](entry[parent], key))
+			inner[key] = slices.Concat(get[[]any](options, at), get[[]any](entry, at))
 		}
 	}
 	b.preferValuesFiles(all, entry)
@@ -166,7 +206,8 @@ func (b *bundle) selector(entry Tree) (all labels.Requirements, ok bool) {
 // app translates the options that hold for one cluster, and uses them up.
 func (b *bundle) app(options Tree) *app {
 	a := &app{}
-	a.Namespace = cmp.Or(take[string](options, "namespace"), take[string](options, "defaultNamespace"))
+	forced := take[string](options, "namespace")
+	a.Namespace = cmp.Or(forced, take[string](options, "defaultNamespace"))
 	a.NamespaceLabels, a.Guards.KeepOnRemoval = take[Tree](options, "namespaceLabels"), take[bool](options, "keepResources")
 	dir := path.Clean(take[string](options, "kustomize.dir"))
 	switch kustomization := b.read(path.Join(b.dir, dir, "kustomization.yaml")); {
@@ -181,22 +222,25 @@ func (b *bundle) app(options Tree) *app {
 			b.addOverlay(a, path.Join("overlays", name))
 		}
 	}
+	if forced != "" {
+		a.Patches = append(a.Patches, patch{Target: Tree{"name": ".*"}, Patch: namespacePatch + toYAML(forced)})
+	}
 	a.allow(time.Duration(take[int64](options, "helm.timeoutSeconds")) * time.Second)
 	if take[any](options, "dependsOn") != nil {
 		b.todo(Dependency, "dependsOn names other bundles")
 	}
 	if a.Engine != repo.Helm { // no chart reads these
-		drop(options, "helm.version helm.values helm.valuesFiles helm.valuesFrom")
+		drop(options, "helm.version helm.values helm.valuesFiles helm.valuesFrom helm.templateValues")
 	}
-	drop(options, "name labels correctDrift helm.releaseName helm.atomic helm.waitForJobs helm.maxHistory helm.takeOwnership "+
-		"helm.disableDNS helm.disableDependencyUpdate helm.disablePreProcess")
-	b.leftOver(options, map[string]string{
-		"rolloutStrategy": wavesNote, "helm.force": forceNote, "diff": driftNote, "ignore": healthNote, "serviceAccount": rightsNote,
-		"helm.skipSchemaValidation": checksNote, "deleteCRDResources": guardsNote, "deleteNamespace": guardsNote, "imageScans": renovateNote,
-		"namespaceAnnotations": "sites give a namespace only labels",
-	})
+	drop(options, "name labels yaml.overlays helm.releaseName helm.disablePreProcess")
+	b.leftOver(options)
 	return a
 }
+
+// namespacePatch moves every object, as the option namespace does. The name follows.
+const namespacePatch = "- op: add\n  path: /metadata/namespace\n  value: "
+
+func isNamespacePatch(p patch) bool { return strings.HasPrefix(p.Patch, namespacePatch) }
 
 func (b *bundle) helm(a *app, options Tree) {
 	a.Engine, a.Release = repo.Helm, cmp.Or(take[string](options, "helm.releaseName"), b.release)
@@ -209,6 +253,11 @@ func (b *bundle) helm(a *app, options Tree) {
 	}
 	name, repository := withoutLogin(take[string](options, "helm.chart")), take[string](options, "helm.repo")
 	version := takeVersion(options, "helm.version")
+	if repository == "" && path.Clean(name) == "." && slices.ContainsFunc(a.ValuesFiles, func(file string) bool {
+		return name == "" || (path.Base(file) == "values.yaml" && path.Clean(file) != "values.yaml")
+	}) {
+		b.todo(Compare, "for a chart in the bundle's own directory, Rancher Fleet may pass over valuesFiles or the chart's values.yaml")
+	}
 	switch packaged := packageName.FindStringSubmatch(name); {
 	case strings.HasPrefix(cmp.Or(name, repository), "oci://"):
 		a.Chart = ociChart(cmp.Or(name, repository), version)

@@ -103,11 +103,13 @@ func (b *bundle) manifests(dir string) []string {
 	return files
 }
 
-func (r *Repository) yamlFiles(dir string) (files []string) {
+func (r *Repository) yamlFiles(dir string) []string { return r.allYAMLFiles(dir, false) }
+
+func (r *Repository) allYAMLFiles(dir string, hidden bool) (files []string) {
 	_ = fs.WalkDir(r.Files, dir, func(name string, e fs.DirEntry, err error) error { // a missing directory has none
 		switch {
 		case err != nil:
-		case e.IsDir() && name != dir && strings.HasPrefix(e.Name(), "."):
+		case e.IsDir() && name != dir && (e.Name() == ".git" || name == otherSources || (!hidden && isHidden(e.Name()))):
 			return fs.SkipDir
 		case !e.IsDir() && isYAML(name):
 			files = append(files, name)

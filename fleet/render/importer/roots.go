@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -29,31 +30,48 @@ func (im *importer) readAll() (units []*unit, err error) {
 	if len(im.Paths) == 0 {
 		paths = im.findPaths(filesRead(units))
 	}
-	var sites []string
+	dirs := map[string][]string{}
 	for _, p := range paths {
-		sites = appendNew(sites, p.Site)
+		dirs[p.Site] = append(dirs[p.Site], p.Dir)
 	}
-	for _, site := range sites {
+	for i, site := range slices.Sorted(maps.Keys(dirs)) {
 		w := im.newWalk(validName(cmp.Or(site, defaultSite)))
-		for _, p := range paths {
-			if p.Site == site {
-				w.start(p.Dir)
-			}
+		im.progress("reading cluster %d of %d", i+1, len(dirs))
+		for _, dir := range dirs[site] {
+			w.start(dir)
 		}
 		units = append(units, w.finish()...)
 	}
+	settleGuesses(units)
 	return units, nil
+}
+
+// settleGuesses decides about the objects beside the first Applications: those that an Application deploys are left to it.
+func settleGuesses(units []*unit) {
+	deployed := filesRead(slices.DeleteFunc(slices.Clone(units), func(u *unit) bool { return u.guessed }))
+	for _, u := range units {
+		if !u.guessed || u.app == nil || len(u.expected) == 0 {
+			continue
+		}
+		if i := slices.IndexFunc(u.expected, func(o Object) bool { return !deployed[o.File] }); i < 0 {
+			u.app = nil
+		} else {
+			u.todo(Compare, "no Application deploys %s, which was taken for applied by hand", u.expected[i].File)
+		}
+	}
 }
 
 // findPaths takes Flux's cluster directories. Without those, it takes each directory with apps that no other one leads to.
 func (im *importer) findPaths(ofBundles map[string]bool) (paths []Path) {
-	for _, dir := range im.found.fluxClusters() {
+	named := map[string]int{}
+	for _, dir := range im.found.fluxClusters {
 		if _, err := fs.Stat(im.Files, dir); err == nil {
+			named[path.Base(dir)]++
 			paths = append(paths, Path{path.Base(dir), dir})
 		}
 	}
 	for i, p := range paths {
-		if slices.ContainsFunc(paths, func(other Path) bool { return other != p && path.Base(other.Dir) == path.Base(p.Dir) }) {
+		if named[p.Site] > 1 {
 			paths[i].Site = strings.TrimPrefix(p.Dir, "clusters/")
 		}
 	}
@@ -62,10 +80,10 @@ func (im *importer) findPaths(ofBundles map[string]bool) (paths []Path) {
 	}
 	var reached []map[string]bool // the files that each of paths leads to
 	leadsTo := func(files map[string]bool, dir string) bool {
-		if own := kustomizationIn(im.Files, dir); own != "" {
+		if own := kustomizationIn(im.Files, dir); own != "" && im.found.leads[dir] {
 			return files[own]
 		}
-		return files[path.Join(dir, "Chart.yaml")] ||
+		return (files[path.Join(dir, "Chart.yaml")] && slices.Contains(im.found.appCharts, dir)) ||
 			slices.ContainsFunc(im.found.appFiles, func(file string) bool { return path.Dir(file) == dir && files[file] })
 	}
 	for _, dir := range im.found.candidates() {
@@ -108,25 +126,26 @@ func filesRead(units []*unit) map[string]bool {
 // start reads a directory as the tool would that its files are for.
 func (w *walk) start(dir string) {
 	u := w.newUnit(nil, Object{File: dir}, "directory", path.Base(path.Join(w.home, dir)))
-	kinds := map[string]bool{}
-	for _, o := range w.found.objects {
-		if dir == "." || strings.HasPrefix(o.File, dir+"/") {
-			kinds[kindOf(o.Data)] = true
-		}
-	}
+	kinds := w.found.kindsBelow[dir]
+	_, isCluster := slices.BinarySearch(w.found.fluxClusters, dir)
+	guessed := len(w.Paths) == 0 && !isCluster
+	u.guessed = guessed && (kinds[argoApplication] || kinds[argoSet])
 	switch {
+	case guessed && !w.found.leads[dir] && !slices.Contains(w.found.appCharts, dir) && (w.exists(dir, "Chart.yaml") || kustomizationIn(w.Files, dir) != ""):
+		// The apps lie beside the source that they deploy, and were applied by hand.
+		w.take(u, w.manifests(u, dir, func(name string) bool { return !strings.Contains(name, "/") && w.found.leads[path.Join(dir, name)] }))
 	case w.exists(dir, "Chart.yaml"):
 		u.app.Release = u.name
 		w.localChart(u, dir)
-	case slices.Contains(w.found.fluxClusters(), dir) || (len(w.Paths) > 0 && kinds[fluxKustomization]):
+	case isCluster || (len(w.Paths) > 0 && kinds[fluxKustomization]):
 		w.startFlux(u, dir)
 	case kustomizationIn(w.Files, dir) != "":
-		w.take(u, w.kustomize(u, dir, nil))
+		w.take(u, w.kustomize(u, dir, nil, nil))
 	default:
 		// K3s reads its directory with all below it. Where Applications are, the directories below hold their sources.
 		recurse := !kinds[argoApplication] && !kinds[argoSet] && !kinds[fluxKustomization] && (dir != "." || len(w.Paths) > 0)
 		w.take(u, w.manifests(u, dir, func(name string) bool {
-			return (recurse || !strings.Contains(name, "/")) && !w.exists(dir, name+".skip")
+			return (recurse || !strings.Contains(name, "/")) && !isHidden(name) && !w.exists(dir, name+".skip")
 		}))
 	}
 }
@@ -134,7 +153,7 @@ func (w *walk) start(dir string) {
 // noteUnused names the apps of the old repository that no cluster has, and the files that could hide some.
 func (im *importer) noteUnused(units []*unit) {
 	read := filesRead(units)
-	unused := slices.DeleteFunc(slices.Concat(im.found.appFiles, im.found.bundles), func(file string) bool { return read[file] })
+	unused := slices.DeleteFunc(slices.Concat(im.found.appFiles, im.found.bundles), func(file string) bool { return read[file] || im.bundleFiles[file] })
 	if len(unused) > 0 {
 		im.note("no cluster reads these files, which are left out: %s", prose.Some(unused, 5))
 	}

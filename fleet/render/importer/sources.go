@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -36,9 +37,11 @@ func (w *walk) locate(u *unit, url, revision, inside string) string {
 		return "."
 	}
 	shown := withoutLogin(url)
-	for given, files := range w.Sources {
-		if sameURL(given, url) {
-			return w.mount(given, shown, files)
+	for _, given := range slices.Backward(slices.Sorted(maps.Keys(w.Sources))) { // those with a revision first
+		address, of, _ := strings.Cut(given, "#")
+		if sameURL(address, url) && cmp.Or(of, w.revisions[given], cmp.Or(revision, "HEAD")) == cmp.Or(revision, "HEAD") {
+			w.revisions[given] = cmp.Or(revision, "HEAD")
+			return w.mount(given, shown, w.Sources[given])
 		}
 	}
 	if strings.HasPrefix(url, "oci://") || !strings.Contains(url, ":") {
@@ -47,25 +50,34 @@ func (w *walk) locate(u *unit, url, revision, inside string) string {
 	}
 	files, commit, err := w.Git(url, cmp.Or(revision, "HEAD"))
 	if err != nil {
-		u.todo(GiveSource, "%s", withoutLogin(err.Error()))
+		u.todo(GiveSource, "the files of %s#%s are missing: %s", shown, cmp.Or(revision, "HEAD"), withoutLogin(err.Error()))
 		return ""
 	}
 	u.note("the files of %s are copied as of commit %s, and later commits there do not arrive", shown, prose.ShortCommit(commit))
 	return w.mount(url+"@"+commit, shown, files)
 }
 
-// isOwn reports whether the input is that revision of a repository. Without Git's own record of that, the input is
-// taken for the first repository of which it has a directory.
+// isOwn reports whether the input is that revision of a repository. Without Git's own record of that, the input is taken
+// for the first repository of which it has a directory, and for the default branch unless no object follows that.
 func (w *walk) isOwn(url, revision, inside string) bool {
-	if len(w.Remotes) == 0 && w.ownURL == "" && path.Join(".", inside) != "." && w.exists(path.Join(".", inside)) {
-		w.ownURL, w.ownRevision = url, revision
+	if len(w.ownURLs) == 0 && path.Join(".", inside) != "." && w.exists(path.Join(".", inside)) {
+		w.ownURLs = []string{url}
 	}
-	own := slices.ContainsFunc(append([]string{w.ownURL}, w.Remotes...), func(remote string) bool { return remote != "" && sameURL(remote, url) })
-	branches := []string{"", "HEAD", w.ownRevision, w.Branch}
-	if w.Branch == "" || w.Branch == "main" || w.Branch == "master" {
-		branches = append(branches, "main", "master")
+	if !slices.ContainsFunc(w.ownURLs, func(own string) bool { return sameURL(own, url) }) {
+		return false
 	}
-	return own && slices.Contains(branches, strings.TrimPrefix(revision, "refs/heads/"))
+	revision = strings.TrimPrefix(revision, "refs/heads/")
+	isMain := func(branch string) bool { return branch == "main" || branch == "master" }
+	if revision == "" || revision == "HEAD" {
+		if !isMain(cmp.Or(w.ownRevision, "main")) {
+			w.importer.todo(Compare, "the files of %s stand for the default branch too", w.ownRevision)
+		}
+		return true
+	}
+	if w.ownRevision == "" && (isMain(revision) || !w.found.namesMain) {
+		w.ownRevision = revision
+	}
+	return revision == w.ownRevision
 }
 
 func (w *walk) mount(key, url string, files fs.FS) string {

@@ -90,21 +90,27 @@ func chartOfTemplate(files fs.FS, name string) string {
 
 // survey is what a first look at all files finds. It has the files' secrets, and so never reaches the output.
 type survey struct {
-	objects        []Object            // of the old tools
-	appFiles       []string            // that hold an object for which isApp holds
-	unreadable     repo.Findings       // of files that seem to hold such objects
-	kustomizations map[string][]string // the local entries of each, by its directory
-	appCharts      []string            // directories of charts whose templates hold Applications
-	bundles        []string            // Rancher Fleet's fleet.yaml
+	objects        []Object                   // of the old tools
+	appFiles       []string                   // that hold an object for which isApp holds
+	unreadable     repo.Findings              // of files that seem to hold such objects
+	kustomizations map[string][]string        // the local entries of each, by its directory
+	leads          map[string]bool            // the files and kustomizations that lead to apps, once candidates has run
+	appCharts      []string                   // directories of charts whose templates hold Applications
+	kindsBelow     map[string]map[string]bool // of objects, by each directory above their files
+	sources        map[string][]Tree          // Flux's, by kind and name
+	namesMain      bool                       // an object follows the default branch
+	fluxClusters   []string
+	bundles        []string // Rancher Fleet's fleet.yaml
 }
 
 var (
 	toolGroup       = regexp.MustCompile(`fluxcd\.|argoproj\.io|\.cattle\.io`)
+	mainBranch      = regexp.MustCompile(`(?i)(branch|revision)"?: *["']?(main|master|HEAD)\b`)
 	applicationKind = regexp.MustCompile(`(?m)^kind: Application(Set)?\s*$`)
 )
 
 func newSurvey(files fs.FS) (*survey, error) {
-	s, count := &survey{kustomizations: map[string][]string{}}, 0
+	s, count := &survey{leads: map[string]bool{}, kustomizations: map[string][]string{}, kindsBelow: map[string]map[string]bool{}, sources: map[string][]Tree{}}, 0
 	err := fs.WalkDir(files, ".", func(name string, e fs.DirEntry, err error) error {
 		switch count++; {
 		case err != nil:
@@ -121,6 +127,7 @@ func newSurvey(files fs.FS) (*survey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the old repository: %w", err)
 	}
+	s.fluxClusters = s.findFluxClusters()
 	return s, nil
 }
 
@@ -146,20 +153,36 @@ func (s *survey) add(files fs.FS, name string) {
 		if _, bad := repo.ParseYAML(name, data); len(bad) > 0 {
 			s.unreadable = append(s.unreadable, bad[0])
 		}
-		for _, object := range objectsIn(data) {
-			if kindOf(object) != "" {
-				s.objects = append(s.objects, Object{object, name})
-			}
-			if isApp(object) {
-				s.appFiles = appendNew(s.appFiles, name)
-			}
+		s.namesMain = s.namesMain || mainBranch.Match(data)
+		objects := slices.DeleteFunc(objectsIn(data), func(object Tree) bool { return kindOf(object) == "" })
+		for _, object := range objects {
+			s.addObject(Object{object, name})
+		}
+		if slices.ContainsFunc(objects, isApp) {
+			s.appFiles = append(s.appFiles, name)
 		}
 	}
 }
 
+func (s *survey) addObject(o Object) {
+	s.objects = append(s.objects, o)
+	if strings.HasPrefix(get[string](o.Data, "apiVersion"), "source.") {
+		key := keyOf(get[string](o.Data, "kind"), "", nameOf(o.Data))
+		s.sources[key] = append(s.sources[key], o.Data)
+	}
+	for dir := o.File; dir != "."; {
+		if dir = path.Dir(dir); s.kindsBelow[dir] == nil {
+			s.kindsBelow[dir] = map[string]bool{}
+		}
+		s.kindsBelow[dir][kindOf(o.Data)] = true
+	}
+}
+
 // objectsIn takes Lists apart, and leaves out the documents that are no objects.
-func objectsIn(data []byte) (objects []Tree) {
-	for _, tree := range mappings(parse(data)) {
+func objectsIn(data []byte) []Tree { return objectsOf(parse(data)) }
+
+func objectsOf(documents []any) (objects []Tree) {
+	for _, tree := range mappings(documents) {
 		if items := get[[]any](tree, "items"); items != nil && strings.HasSuffix(get[string](tree, "kind"), "List") {
 			objects = append(objects, mappings(items)...)
 		} else if isObject(tree) {
@@ -169,28 +192,31 @@ func objectsIn(data []byte) (objects []Tree) {
 	return objects
 }
 
-// fluxClusters returns the directories that follow Flux's convention: those that were bootstrapped, and those in
+// findFluxClusters returns the directories that follow Flux's convention: those that were bootstrapped, and those in
 // clusters/ that have Kustomizations or HelmReleases.
-func (s *survey) fluxClusters() (dirs []string) {
+func (s *survey) findFluxClusters() (dirs []string) {
 	for _, o := range s.objects {
 		parts := strings.Split(path.Dir(o.File), "/")
 		i := slices.Index(parts, "clusters")
 		switch kind := kindOf(o.Data); {
 		case kind == fluxKustomization && path.Base(o.File) == "gotk-sync.yaml":
-			dirs = appendNew(dirs, path.Clean(get[string](o.Data, "spec.path")))
+			dirs = append(dirs, path.Join(".", get[string](o.Data, "spec.path")))
 		case (kind == fluxKustomization || kind == fluxRelease) && i >= 0 && i+1 < len(parts) && parts[i+1] != "base":
-			dirs = appendNew(dirs, path.Join(parts[:i+2]...))
+			dirs = append(dirs, path.Join(parts[:i+2]...))
 		}
 	}
-	// clusters/ may group its clusters, as in clusters/production/rome.
-	return slices.DeleteFunc(slices.Clone(dirs), func(dir string) bool {
-		return slices.ContainsFunc(dirs, func(inner string) bool { return strings.HasPrefix(inner, dir+"/") })
-	})
+	groups := map[string]bool{} // clusters/ may group its clusters, as in clusters/production/rome
+	for _, dir := range dirs {
+		for dir = path.Dir(dir); dir != path.Dir(dir); dir = path.Dir(dir) {
+			groups[dir] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(dirs))), func(dir string) bool { return groups[dir] })
 }
 
 // candidates returns the directories from which the old tool could start, the shallowest first.
 func (s *survey) candidates() []string {
-	leads := map[string]bool{} // files and kustomizations
+	leads := s.leads
 	dirs := slices.Clone(s.appCharts)
 	for _, file := range s.appFiles {
 		leads[file], dirs = true, append(dirs, path.Dir(file))

@@ -9,6 +9,7 @@ import (
 	kjson "k8s.io/apimachinery/pkg/util/json"
 	kyaml "sigs.k8s.io/yaml"
 
+	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
@@ -58,7 +59,7 @@ func keysOf(tree Tree, prefix string) (keys []string) {
 	for _, key := range slices.Sorted(maps.Keys(tree)) {
 		if inner, ok := tree[key].(Tree); ok {
 			keys = append(keys, keysOf(inner, prefix+key+".")...)
-		} else if tree[key] != nil && !reflect.ValueOf(tree[key]).IsZero() {
+		} else if !isEmpty(tree[key]) {
 			keys = append(keys, prefix+key)
 		}
 	}
@@ -125,5 +126,53 @@ func mappings(values []any) (trees []Tree) {
 // read returns the mappings of a file, and none if the file cannot be read.
 func (r *Repository) read(name string) []Tree {
 	data, _ := repo.ReadFile(r.Files, name)
-	return mappings(parse(data))
+	return mappings(r.parse(data))
+}
+
+// parse reads each text once, because many clusters share their files.
+func (r *Repository) parse(text []byte) []any {
+	if r.parsed == nil {
+		r.parsed = map[string][]any{}
+	}
+	if _, known := r.parsed[string(text)]; !known {
+		r.parsed[string(text)] = parse(text)
+	}
+	all, _ := manifest.Copy(r.parsed[string(text)]).([]any)
+	return all
+}
+
+// mapTexts returns a copy of a value with each key and string changed.
+func mapTexts(node any, change func(string) string) any {
+	switch x := node.(type) {
+	case Tree:
+		tree := make(Tree, len(x))
+		for _, key := range slices.Sorted(maps.Keys(x)) {
+			tree[change(key)] = mapTexts(x[key], change)
+		}
+		return tree
+	case []any:
+		list := make([]any, len(x))
+		for i := range x {
+			list[i] = mapTexts(x[i], change)
+		}
+		return list
+	case string:
+		return change(x)
+	}
+	return node
+}
+
+// withoutEmpty returns the keys that are set.
+func withoutEmpty(tree Tree) Tree {
+	tree = merge(tree)
+	maps.DeleteFunc(tree, func(_ string, value any) bool { return value == "" || value == false })
+	return tree
+}
+
+func anyValues(texts map[string]string) Tree {
+	tree := Tree{}
+	for key, value := range texts {
+		tree[key] = value
+	}
+	return tree
 }

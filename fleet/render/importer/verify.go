@@ -1,36 +1,73 @@
 package importer
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
 	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/fleet/render/marks"
 	"github.com/atollhq/atoll/fleet/render/podenv"
+	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
 // This file compares the new repository with what the old tool applies, and adds what only a rendering can show.
 
-// flattenDiffering reports whether any app gives other objects than the old tool, or cannot be rendered. Such an app
-// gets the old tool's objects in place of its files.
-func flattenDiffering(apps []*newApp, outcome Outcome) (found bool) {
+// correctDiffering reports whether any app gives other objects than the old tool, or cannot be rendered. Such an app gets the
+// old tool's objects in place of its files, or a task if it has those already.
+func (im *importer) correctDiffering(apps []*newApp, outcome Outcome) (found bool) {
 	for _, a := range apps {
 		rendered, built := outcome.Apps[a.name]
 		for _, u := range a.units {
-			if !a.written || u.flattened || len(u.expected) == 0 {
+			if a.written && u.skipsCRDs {
+				found = u.leaveOutCRDs(rendered, built) || found
+			}
+			if !a.written || len(u.expected) == 0 {
 				continue
 			}
-			if !built {
-				u.flatten("atoll's kustomize cannot build those")
-			} else if object := firstDifference(u.expected, rendered.At(u.site)); object != "" {
-				u.flatten("those give another " + object + " with atoll")
+			object := ""
+			if built {
+				object = firstDifference(im.asAtSite(u.expected), rendered.At(u.site))
 			}
-			found = found || u.flattened
+			switch {
+			case u.flattened && object != "":
+				u.todo(Compare, "the app gives another %s than the old tool", object)
+			case u.flattened:
+			case !built:
+				u.flatten("atoll cannot build those")
+				found = true
+			case object != "":
+				u.flatten("those give another " + object + " with atoll")
+				found = true
+			}
 		}
 	}
 	return found
+}
+
+func (im *importer) asAtSite(expected []Object) []Object {
+	if len(im.open.list) == 0 {
+		return expected
+	}
+	expected = slices.Clone(expected)
+	for i, o := range expected {
+		expected[i].Data, _ = mapTexts(o.Data, im.withStandIns).(Tree)
+	}
+	return expected
+}
+
+// leaveOutCRDs reports whether it has changed the app.
+func (u *unit) leaveOutCRDs(rendered Rendered, built bool) bool {
+	if u.skipsCRDs = false; !built {
+		u.note("the old tool left out the chart's directory crds, which sites install if there is one")
+	}
+	for _, name := range rendered.ChartCRDs {
+		u.app.Patches = append(u.app.Patches, mergePatch(Tree{"kind": "CustomResourceDefinition", "metadata": Tree{"name": name}}, Tree{"$patch": "delete"}))
+	}
+	return len(rendered.ChartCRDs) > 0
 }
 
 // firstDifference names an object that is missing, surplus or different, or returns "".
@@ -87,13 +124,87 @@ func plainText(node any) string {
 	var text strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(children)) {
 		if inner := plainText(children[key]); inner != "" {
-			fmt.Fprintf(&text, "%q:%q", key, inner)
+			fmt.Fprintf(&text, "%q:%d:%s", key, len(inner), inner) // quoting would double at each level
 		}
 	}
 	return text.String()
 }
 
 var yaml11Booleans = map[string]string{"yes": "true", "on": "true", "y": "true", "no": "false", "off": "false", "n": "false"}
+
+// removeRepeats leaves an object that two apps of a site apply, as the old tools allow, to the app that has more of it. If each
+// has something of its own, the plan reports the conflict.
+func removeRepeats(apps []*newApp, outcome Outcome) {
+	type holder struct {
+		app    *newApp
+		unit   *unit
+		object Tree
+		others int // objects of the app
+	}
+	holders := map[string][]holder{}
+	for _, a := range apps {
+		for _, u := range a.units {
+			if rendered, built := outcome.Apps[a.name]; built && u.site != "" {
+				objects := rendered.At(u.site)
+				for _, object := range objects {
+					id := manifest.IDOf(object)
+					if strings.Contains(id.Group, ".") && !strings.HasSuffix(id.Group, "authorization.k8s.io") && id.Kind != "CustomResourceDefinition" {
+						id.Namespace = cmp.Or(id.Namespace, u.app.Namespace, "default") // nothing may say yet whether the kind has one
+					}
+					if key := fmt.Sprint(u.site, id); marks.HookOf(object) == nil {
+						holders[key] = append(holders[key], holder{a, u, object, len(objects) - 1})
+					}
+				}
+			}
+		}
+	}
+	maps.DeleteFunc(holders, func(_ string, all []holder) bool { return len(all) == 1 })
+	for _, key := range slices.Sorted(maps.Keys(holders)) {
+		keeper := slices.MaxFunc(holders[key], func(a, b holder) int {
+			return cmp.Or(len(plainText(a.object))-len(plainText(b.object)), b.others-a.others)
+		})
+		for _, h := range holders[key] {
+			if h.app == keeper.app || h.others == len(h.unit.removals) || plainText(merge(keeper.object, h.object)) != plainText(keeper.object) {
+				continue
+			}
+			p := mergePatch(h.object, Tree{"$patch": "delete"})
+			if namespace := get[string](h.object, "metadata.namespace"); namespace != "" {
+				p.Target["namespace"] = namespace
+			}
+			h.unit.removals = append(h.unit.removals, p)
+			h.unit.note("%s %s is left to the app %s, which has it too", h.object["kind"], nameOf(h.object), keeper.app.name)
+			h.app.waitFor([]*newApp{keeper.app})
+		}
+	}
+}
+
+// removeUnknownKeys takes out of Rancher Fleet's manifests the keys that the plan refuses. Helm let the API server drop them.
+func removeUnknownKeys(apps []*newApp, findings repo.Findings) {
+	for _, f := range findings {
+		if f.Text != "there is no such key" {
+			continue
+		}
+		keys := strings.FieldsFunc(f.Key, func(c rune) bool { return strings.ContainsRune(".[]", c) })
+		for _, a := range apps {
+			for _, u := range a.units {
+				if !strings.HasPrefix(u.key, "bundle ") || (!isWithin(f.File, a.dir()) && !a.files[f.File]) {
+					continue
+				}
+				holders := slices.DeleteFunc(slices.Clone(u.expected), func(o Object) bool {
+					var node any = o.Data
+					for _, key := range keys {
+						node = childrenOf(node)[key]
+					}
+					return node == nil || path.Base(o.File) != path.Base(f.File)
+				})
+				if len(holders) == 1 {
+					u.removals = append(u.removals, patch{Target: targetOf(holders[0].Data), Patch: toYAML([]Tree{{"op": "remove", "path": "/" + strings.Join(keys, "/")}})})
+					u.note("a patch removes %s of %s, which Kubernetes does not know", f.Key, nameOf(holders[0].Data))
+				}
+			}
+		}
+	}
+}
 
 // completeApps lets each app wait for those that define its kinds and create its namespaces, which the old tools leave
 // to retries. It also vouches for the kinds that the old clusters have from elsewhere.
@@ -127,8 +238,12 @@ func completeApps(apps []*newApp, outcome Outcome) {
 		rendered := outcome.Apps[a.name]
 		for _, u := range a.units {
 			if len(rendered.Unknown) > 0 {
-				u.app.APIVersions = rendered.Unknown
+				u.app.APIVersions = appendNew(slices.Clone(u.app.APIVersions), rendered.Unknown...)
 				u.note("sites must have the CustomResourceDefinitions of the kinds under apiVersions, which no app that could be rendered defines")
+			}
+			if len(rendered.References) > 0 {
+				u.app.Allow.ClearText = rendered.References
+				u.note("the objects under allow.clearText only refer to secrets")
 			}
 			for _, text := range rendered.Order {
 				u.note("%s", text)

@@ -10,7 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/textfile"
 )
 
 // unit is one app of the old tool at one cluster. The units that share a key become one app.
@@ -19,19 +21,26 @@ type unit struct {
 	name        string
 	key         string
 	site        string   // "" for a bundle of Rancher Fleet, which has its own targets
-	selector    string   // by which a generator has chosen the site
+	selectors   []string // by which the old tool has chosen the site, and then its settings
 	targets     []target // of a bundle, for the charts that it leads to
 	app         *app     // nil if there is nothing to write
 
-	files   []string          // that the old tool reads
-	own     map[string][]byte // if set, the app has these files in its directory, and needs no others
-	wrapper Tree              // what the old tool adds to the kustomization of app.Path
+	files          []string          // that the old tool reads
+	own            map[string][]byte // if set, the app has these files in its directory, and needs no others
+	commonMetadata Tree              // that Flux adds last
+	wrapper        Tree              // what the old tool adds to the kustomization of app.Path
 
 	// expected are the objects that the old tool applies, if the import has computed them.
 	expected     []Object
 	flattened    bool
 	substitution *substitution
 	values       map[string]siteValue // of the app's variables at this site
+
+	shared      advice            // tasks that are the same for many apps, and so go to fleet.yaml
+	annotations map[string]string // of atoll, for all objects
+	guessed     bool              // the unit is a directory at which Argo CD was taken to start
+	removals    []patch           // delete the objects that another app has too, and unknown keys
+	skipsCRDs   bool              // the old tool leaves out the directory crds of the chart
 
 	parent    *unit
 	dependsOn []string // keys
@@ -42,6 +51,7 @@ type unit struct {
 type siteValue struct {
 	text   string
 	ofSite bool
+	openIn string // the Secret or ConfigMap that has the value, if text only stands in for it
 }
 
 // pending is an object of the old tool that has not been translated yet.
@@ -52,6 +62,7 @@ type pending struct {
 	// These are set for an Application that an ApplicationSet has generated.
 	generated bool
 	selector  string
+	preserved bool // its objects outlive it
 }
 
 // maxUnits ends a repository whose apps generate apps without end.
@@ -60,9 +71,10 @@ const maxUnits = 200_000
 // walk follows the old tool from its directories to all apps of one installation.
 type walk struct {
 	*importer
-	old     *Repository
-	home    string   // the site at which the tool runs
-	objects []Object // all that it applies, for references to sources and ConfigMaps
+	home    string                     // the site at which the tool runs
+	objects []Object                   // of its own that the tool applies
+	applied map[string][]Tree          // all objects by kind and name, for references to sources and ConfigMaps
+	waves   map[*unit]map[int][]string // the keys of the Applications that a unit holds
 	queue   []pending
 	seen    map[string]Object // by key
 	units   []*unit
@@ -70,18 +82,7 @@ type walk struct {
 }
 
 func (im *importer) newWalk(home string) *walk {
-	return &walk{importer: im, old: im.repository(), home: home, seen: map[string]Object{}, used: map[string]bool{}}
-}
-
-// repository is the input for a translation, with the sources of all files: a cluster may get them from elsewhere.
-func (im *importer) repository() *Repository {
-	r := &Repository{Files: im.input, sources: []Tree{}}
-	for _, o := range im.found.objects {
-		if strings.HasPrefix(get[string](o.Data, "apiVersion"), "source.") {
-			r.sources = append(r.sources, o.Data)
-		}
-	}
-	return r
+	return &walk{importer: im, home: home, applied: map[string][]Tree{}, waves: map[*unit]map[int][]string{}, seen: map[string]Object{}, used: map[string]bool{}}
 }
 
 func (w *walk) exists(name ...string) bool { return w.old.exists(name...) }
@@ -106,18 +107,20 @@ func (w *walk) take(u *unit, objects []Object) {
 	for _, o := range objects {
 		written := o.Data
 		o.Data = u.substitution.apply(u, o)
-		w.objects = append(w.objects, o)
+		o.Data = u.withCommonMetadata(o.Data)
+		w.apply(o)
 		switch kind := kindOf(o.Data); {
 		case kind == "":
 			u.expected = append(u.expected, o)
-			u.substitution.declare(u, o, written)
+			u.substitution.declare(u, written)
+			u.reviewMarks(o.Data)
 		case isApp(o.Data):
 			w.queue = append(w.queue, pending{Object: o, written: written, parent: u})
+			w.addToWave(u, o.Data)
 		default:
 			w.leaveOut(u, o, kind)
 		}
 	}
-	u.substitution.report(u)
 	if slices.ContainsFunc(u.expected, func(o Object) bool { return nameOf(o.Data) == "applications.argoproj.io" }) {
 		u.note("the objects that install Argo CD are left out")
 		u.expected = nil
@@ -132,13 +135,17 @@ func (w *walk) leaveOut(u *unit, o Object, kind string) {
 	_, short, _ := strings.Cut(kind, " ")
 	switch short {
 	case "GitRepository", "HelmRepository", "OCIRepository", "HelmChart", "Bucket", "ArtifactGenerator", "FluxInstance", "component", "Secret",
-		"GitRepo", "Cluster", "ClusterGroup":
+		"Cluster", "ClusterGroup":
+	case "GitRepo":
+		if !slices.ContainsFunc(w.gitRepos, func(known Object) bool { return nameOf(known.Data) == nameOf(o.Data) }) {
+			u.todo(GiveGitRepos, "GitRepo %s is not read", nameOf(o.Data))
+		}
 	case "AppProject":
 		u.note("AppProjects are left out: teams bound what apps may do, and windows when they change")
 	case "Alert", "Provider", "Receiver":
 		u.note("Flux's notifications are left out: the hub has alerts, commit statuses and webhooks of its own")
 	case "ImagePolicy", "ImageRepository", "ImageUpdateAutomation":
-		u.note("Flux's image automation is left out: %s", renovateNote)
+		u.note("Flux's image automation is left out: %s", fields.Renovate)
 	default:
 		lost := advice{at: w.input.placeOf(o)}
 		lost.todo(Unsupported, "%s %s is not read", short, nameOf(o.Data))
@@ -149,12 +156,15 @@ func (w *walk) leaveOut(u *unit, o Object, kind string) {
 // finish translates the queue. Charts come last, because any Kustomization may bring their sources and values.
 func (w *walk) finish() []*unit {
 	for len(w.queue) > 0 && len(w.units) < maxUnits {
-		i := slices.IndexFunc(w.queue, func(p pending) bool { return kindOf(p.Data) == fluxKustomization && w.hasInputs(p) })
-		if i < 0 {
-			i = max(0, slices.IndexFunc(w.queue, func(p pending) bool { return kindOf(p.Data) != fluxRelease }))
+		i := 0
+		if strings.HasPrefix(kindOf(w.queue[0].Data), "flux ") {
+			if i = slices.IndexFunc(w.queue, func(p pending) bool { return kindOf(p.Data) == fluxKustomization && w.hasInputs(p) }); i < 0 {
+				i = max(0, slices.IndexFunc(w.queue, func(p pending) bool { return kindOf(p.Data) != fluxRelease }))
+			}
 		}
 		p := w.queue[i]
-		w.queue = slices.Delete(w.queue, i, i+1)
+		copy(w.queue[1:], w.queue[:i])
+		w.queue = w.queue[1:]
 		if w.isNew(p) {
 			w.translate(p)
 		}
@@ -190,6 +200,9 @@ func (w *walk) isNew(p pending) bool {
 }
 
 func (w *walk) translate(p pending) {
+	if first := len(w.units); kindOf(p.Data) != k3sChartConfig {
+		defer func() { w.units[first].reviewMarks(p.Data) }()
+	}
 	switch kindOf(p.Data) {
 	case fluxKustomization:
 		w.fluxKustomization(w.newUnit(p.parent, p.Object, fluxKustomization, nameOf(p.Data)), p.Data)
@@ -206,33 +219,39 @@ func (w *walk) translate(p pending) {
 	}
 }
 
+func (w *walk) apply(o Object) {
+	key := keyOf(get[string](o.Data, "kind"), "", nameOf(o.Data))
+	if w.applied[key] = append(w.applied[key], o.Data); kindOf(o.Data) != "" {
+		w.objects = append(w.objects, o)
+	}
+}
+
 // lookUp returns an object that the tool applies, or nil.
 func (w *walk) lookUp(kind, namespace, name string) Tree {
-	for _, o := range w.objects {
-		if found := find([]Tree{o.Data}, kind, namespace, name); found != nil {
-			return found
-		}
-	}
-	return nil
+	return find(w.applied[keyOf(kind, "", name)], kind, namespace, name)
 }
 
 // manifests reads the plain manifests of a directory into the app's own files. accept gets paths from dir.
 func (w *walk) manifests(u *unit, dir string, accept func(name string) bool) (objects []Object) {
 	u.app.Engine, u.own = repo.Raw, map[string][]byte{}
-	for _, file := range w.old.yamlFiles(dir) {
+	for _, file := range w.old.allYAMLFiles(dir, true) {
 		name := strings.TrimPrefix(file, dir+"/")
-		if !accept(name) || strings.HasPrefix(path.Base(name), ".") {
+		if !accept(name) {
 			continue
 		}
 		data, err := repo.ReadFile(w.input, file)
-		if _, bad := repo.ParseYAML(file, data); err == nil && len(bad) > 0 {
-			err = fmt.Errorf("line %d: %s", bad[0].Line, bad[0].Text)
+		data = withLastLineEnd(data)
+		found := objectsOf(w.old.parse(data))
+		if !w.valid[file] && err == nil {
+			if _, bad := repo.ParseYAML(file, data); len(bad) > 0 {
+				err = fmt.Errorf("line %d: %s", bad[0].Line, bad[0].Text)
+			}
 		}
 		if err != nil {
 			u.todo(Correct, "%s: %v", file, err)
 			continue
 		}
-		found := objectsIn(data)
+		w.valid[file] = true
 		if len(found) == 0 || isKustomizationFile(name) {
 			continue // Argo CD passes over such files too
 		}
@@ -244,8 +263,19 @@ func (w *walk) manifests(u *unit, dir string, accept func(name string) bool) (ob
 	return objects
 }
 
+// withLastLineEnd completes the last line, as Kubernetes' reader does. That matters if the file ends in a block of text.
+func withLastLineEnd(data []byte) []byte {
+	if text := textfile.Decode(data); len(text) > 0 && text[len(text)-1] != '\n' {
+		return append(slices.Clip(text), '\n')
+	}
+	return data
+}
+
+func isHidden(name string) bool { return strings.Contains("/"+name, "/.") }
+
 // ownName keeps a manifest from the names that mean something else in an app's directory.
 func ownName(name string) string {
+	name = strings.TrimPrefix(strings.ReplaceAll("/"+name, "/.", "/_"), "/")
 	if stem, _, _ := strings.Cut(strings.ToLower(path.Base(name)), "."); stem == "app" || stem == "fleet" {
 		return path.Join(path.Dir(name), "objects-"+path.Base(name))
 	}
@@ -287,7 +317,7 @@ func (w *walk) addChartFiles(u *unit, dir string) {
 		case err != nil:
 		case e.IsDir() && name != dir && (strings.HasPrefix(e.Name(), ".") || w.isBundle(name)):
 			return fs.SkipDir
-		case !e.IsDir() && !slices.Contains(w.found.bundles, name) && (!strings.HasPrefix(e.Name(), ".") || e.Name() == ".helmignore"):
+		case !e.IsDir() && !w.bundleFiles[name] && (!strings.HasPrefix(e.Name(), ".") || e.Name() == ".helmignore"):
 			u.files = append(u.files, name)
 		}
 		return err
@@ -303,7 +333,8 @@ func (w *walk) addChartFiles(u *unit, dir string) {
 
 // installsTool leaves out a chart that would make each site run the old tool, and pull from Git outside the rollouts.
 func installsTool(u *unit) bool {
-	if u.app == nil || !slices.Contains([]string{"flux2", "flux2-sync", "flux-operator", "flux-instance", "argo-cd", "argocd-apps"}, u.app.Chart.Name) {
+	charts := []string{"flux2", "flux2-sync", "flux-operator", "flux-instance", "argo-cd", "argocd-apps", "fleet", "fleet-crd", "fleet-agent"}
+	if u.app == nil || !slices.Contains(charts, u.app.Chart.Name) || (strings.HasPrefix(u.app.Chart.Name, "fleet") && !strings.Contains(u.app.Chart.Repository, "rancher")) {
 		return false
 	}
 	if u.app.Chart.Name == "argocd-apps" {
@@ -321,7 +352,8 @@ func (u *unit) flatten(why string) {
 	if u.app == nil {
 		return
 	}
-	u.flattened, u.wrapper, u.own, u.values = true, nil, map[string][]byte{}, map[string]siteValue{}
+	u.flattened, u.wrapper, u.own = true, nil, map[string][]byte{}
+	maps.DeleteFunc(u.values, func(_ string, value siteValue) bool { return value.openIn == "" })
 	u.app.Engine, u.app.content, u.app.Release = repo.Raw, content{}, ""
 	for _, o := range u.expected {
 		name := validName(get[string](o.Data, "kind")+"-"+nameOf(o.Data)) + ".yaml"
