@@ -94,6 +94,7 @@ func steps() []unit {
 		step("telemetry/prometheus", 5, "long ./internal/contract/telemetry ./fleet/agent/metrics", "Prometheus"),
 		step("telemetry/relay", 4, "long ./fleet/hub/telemetry/relay", "Prometheus", "Mosquitto"),
 		step("sops/render", 1, "long ./fleet/render -run TestSops", "Sops"),
+		step("import/reference", 15, "long ./fleet/render -run TestImportReference", "GitOps"),
 		step("registry/buckets", 3, "long ./fleet/internal/objects ./fleet/hub/backup/selfbackup ./internal/s3", "S3"),
 		step("network/nftables", 1, "long ./tests/nftables", "Nftables"),
 		step("registry/conformance", 4, "run scripts/conformance-registry"),
