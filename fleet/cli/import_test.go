@@ -13,7 +13,7 @@ import (
 
 func TestImportCommand(t *testing.T) {
 	application := func(name, source string) []byte {
-		return []byte("{apiVersion: argoproj.io/v1alpha1, kind: Application, metadata: {name: " + name + "}, spec: {source: {" + source + "}}}")
+		return []byte("{apiVersion: argoproj.io/v1alpha1, kind: Application, metadata: {name: " + name + "}, spec: {destination: {name: in-cluster}, source: {" + source + "}}}")
 	}
 	const own, menu = "repoURL: 'https://git.example.com/shops', ", "{apiVersion: v1, kind: ConfigMap, metadata: {name: menu}}"
 	t.Chdir(t.TempDir())
