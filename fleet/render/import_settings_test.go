@@ -125,6 +125,8 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 			"a/fleet.yaml": "defaultNamespace: a", "a/m.yaml": printer + "\n---\n" + mapWith("a", ""), "b/fleet.yaml": "defaultNamespace: b", "b/m.yaml": printer + "\n---\n" + mapWith("b", ""),
 			"c/fleet.yaml": "helm: {repo: 'https://ORIGIN/none', chart: printers}",
 		}, clusters: rancherClusters + gitRepo("shops", "paths: [a, b, c], "+toAll), left: "apps/c/app.yaml", written: "!is left to"},
+		"another kind among the clusters": {old: texts{"till/m.yaml": mapWith("till", "")}, left: "CLUSTER oslo in the file of --clusters",
+			clusters: strings.Replace(rancherClusters, "kind: Cluster", "kind: CLUSTER", 1) + gitRepo("shops", "paths: [till], "+toAll)},
 		"a GitRepo on another branch": {old: texts{"till/Chart.yaml": tillChart, "till/templates/m.yaml": remotetest.Template},
 			clusters: rancherClusters + gitRepo("live", "branch: stable, paths: [till], targets: [{clusterName: oslo}]") + gitRepo("test", "branch: main, paths: [till], targets: [{clusterName: lab}]"),
 			left:     "git/shops#stable", written: "sites: cluster=lab"},

@@ -42,11 +42,13 @@ func validName(text string) string {
 func (im *importer) readClusters() error {
 	given := objectsIn(im.Clusters)
 	for _, object := range given {
-		im.addCluster(object)
-	}
-	for _, object := range given {
-		if kindOf(object) == rancherGitRepo {
+		switch kindOf(object) {
+		case rancherGitRepo:
 			im.gitRepos = append(im.gitRepos, Object{object, "--clusters"})
+		case "argo Secret", "cattle Cluster", "cattle ClusterGroup":
+			im.addCluster(object)
+		default:
+			im.todo(Compare, "%s %s in the file of --clusters is not read", object["kind"], nameOf(object))
 		}
 	}
 	exported := len(im.gitRepos) > 0

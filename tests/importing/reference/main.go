@@ -1,4 +1,4 @@
-// Reference prints what Flux, Argo CD or Rancher Fleet applies at each cluster, with those tools' own packages.
+// Command reference prints what Flux, Argo CD or Rancher Fleet applies at each cluster, with those tools' own packages.
 //
 //	reference fields                     the fields of the tools' types
 //	reference flux DIR SITE=PATH...      each PATH is the directory of a cluster
