@@ -78,7 +78,7 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 			"apps/menu/m.yaml": mapWith("menu", ""),
 		}, at: texts{"oslo": `"name":"menu"`}},
 		"folded text in values": {old: flux("", texts{"shop/r.yaml": tillRelease + "values:\n    note: >-\n      a\n        b\n      c\n---\n" + tillSource}), written: "note: |-\n    a\n      b\n    c\n"},
-		"bases that double": {old: doubling, left: "more than 2000 times"},
+		"bases that double":     {old: doubling, left: "more than 2000 times"},
 		"references to secrets": {old: chart(texts{
 			"a.yaml": argoApp("till", "source: {"+ownRepository+", path: till}"), "till/values.yaml": "{password: $LEDGER_PASSWORD, RELAY_SECRET: relay/RELAY_SECRET, pass: 'file:///run/word'}",
 		}), at: texts{"main": "$LEDGER_PASSWORD|relay/RELAY_SECRET|file:///run/word"}},
