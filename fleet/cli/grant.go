@@ -63,7 +63,11 @@ func granterOf(c *cli.Context, s Streams, to api.Subject) (*granter, error) {
 	return &granter{rowOf(*g).of(to), func(h *hubclient.Client, r rights) (string, error) {
 		g.Name = r.nameFor(g.Name, to)
 		newSelectorCheck(c.Context, h, s.Err).warn("grant "+g.Name, g.Spec.Selector)
-		return "grant " + g.Name + " made", hubclient.ApplyGrant(c.Context, h, g.Name, g)
+		made := "grant " + g.Name + " made"
+		if limited := r.limitedBy(rowOf(*g).of(to)); len(limited) > 0 {
+			made += fmt.Sprintf("; it limits %s, which ends when the last grant is revoked", strings.Join(limited, " and "))
+		}
+		return made, hubclient.ApplyGrant(c.Context, h, g.Name, g)
 	}}, nil
 }
 

@@ -108,6 +108,10 @@ func (r rights) checkGrant(asked roleRow, allSites bool) error {
 		return remedy.Wrap(fmt.Errorf("there is no user %q", to.Name),
 			"check the name in `atoll fleet user list`, or add the user with `atoll fleet user create`")
 	}
+	if slices.Contains(r.limitedBy(asked), adminRole) {
+		return remedy.Wrap(fmt.Errorf("%s has the role %s, and a grant would limit it to %s", to.Name, adminRole, asked.scope()),
+			"grant it to another user; to demote this one, first run `atoll fleet user revoke --role %s`", adminRole)
+	}
 	if asked.Sites != "all" || allSites {
 		return nil
 	}
@@ -120,6 +124,23 @@ func (r rights) checkGrant(asked roleRow, allSites bool) error {
 		}
 	}
 	return nil
+}
+
+// adminRole is never limited by accident, because its holder could not undo that.
+const adminRole = "atoll-fleet-admin"
+
+// limitedBy returns the subject's hub roles that apply in full now, and would not with this grant.
+func (r rights) limitedBy(asked roleRow) (limited []string) {
+	held := r.rolesOf(holder{asked.Subject})
+	if asked.Hub || slices.ContainsFunc(held, func(role roleRow) bool { return !role.Hub }) {
+		return nil
+	}
+	for _, role := range held {
+		if !asked.leavesWhole(role.Role) {
+			limited = append(limited, role.Role)
+		}
+	}
+	return limited
 }
 
 // freedBy returns the hub roles that only the revoked grants of a subject limit. They must go too, or they would apply at

@@ -45,7 +45,11 @@ func fleetRollout(s Streams) *cli.Command {
 					return hubapi.Steering{}, "", remedy.Wrap(fmt.Errorf("%s is neither held nor halted: it is %s", r.Name, r.Status.State),
 						"see which rollout is stopped: atoll fleet rollout list; after a rollback at a site: atoll fleet rollout retry %s", r.Name)
 				}
-				return hubapi.Steering{Hold: new(false)}, "resumed", nil
+				said := "resumed"
+				if sites := r.Status.Totals; sites.Failed > 0 && sites.Healthy == 0 {
+					said += fmt.Sprintf(", although it is healthy at no site; all others and new ones get it, until you run `atoll fleet rollout undo %s`", r.Name)
+				}
+				return hubapi.Steering{Hold: new(false)}, said, nil
 			}),
 			rolloutSteer(s, "promote", "pass the current wave without waiting for its sites, bake time or approval", func(r *api.Rollout, _ *cli.Context) (hubapi.Steering, string, error) {
 				if slices.Contains([]string{api.RolloutDone, api.RolloutSuperseded, api.RolloutUndone}, r.Status.State) {

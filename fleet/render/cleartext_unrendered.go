@@ -27,7 +27,8 @@ const maxUnrenderedBytes = 1 << 20
 type ClearSecret struct {
 	repo.Finding
 	Value string
-	// Rendered is set if a rendering of the commit decides about it, and knows better. It only warns of the others.
+	// Rendered is set if a rendering of the commit decides about it, and knows better. It only warns of the others, or
+	// may never read their file.
 	Rendered bool
 
 	object string // Kind/name, if it is in a manifest
@@ -65,15 +66,33 @@ func (s *SecretScanner) Scan(name string, data []byte) (found []ClearSecret) {
 			Finding: repo.Finding{File: name, Text: "is in clear text, and a secretGenerator reads it"}, Value: string(data), Rendered: true, values: true,
 		})
 	}
+	if path.Ext(name) == ".env" && !secrets.HoldsCiphertext(string(data)) && !s.chartsOwn(name) {
+		return append(found, scanEnvFile(name, data)...)
+	}
 	for _, document := range secretDocuments(name, data) {
 		found = append(found, s.scanDocument(name, document)...)
 	}
 	return found
 }
 
+func scanEnvFile(name string, data []byte) (found []ClearSecret) {
+	for i, line := range strings.Split(string(data), "\n") {
+		key, value, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "export "), "=")
+		if value = strings.Trim(value, `"' `); !strings.HasPrefix(key, "#") && isClearSecret(key, value) {
+			found = append(found, ClearSecret{
+				Finding: repo.Finding{File: name, Line: i + 1, Text: key + " looks like a secret in clear text"}, Value: value, values: true,
+			})
+		}
+	}
+	return found
+}
+
+// manifestName matches the names of manifests, and of the copies that editors and merges leave, such as db.yaml.orig.
+var manifestName = regexp.MustCompile(`\.(ya?ml|json)(\.(orig|bak|old|save)|~)?$|^Kustomization$`)
+
 // secretDocuments parses a file if it is YAML with a word that secrets are named by. It stops at the first syntax error.
 func secretDocuments(name string, data []byte) (documents []*yaml.Node) {
-	if len(data) > maxUnrenderedBytes || !slices.Contains([]string{".yaml", ".yml", ".json"}, path.Ext(name)) && path.Base(name) != "Kustomization" {
+	if len(data) > maxUnrenderedBytes || !manifestName.MatchString(path.Base(name)) {
 		return nil
 	}
 	lower := bytes.ToLower(data)
@@ -106,8 +125,10 @@ func (s *SecretScanner) scanDocument(name string, document *yaml.Node) (found []
 	}
 	add := func(at *yaml.Node, value, text string) {
 		if value != "" && !notSecret.MatchString(value) && !secrets.IsCipher(value) && !strings.Contains(value, "{{") {
+			// No app may read this file, so a Secret is not left to the rendering.
+			rendered := kind != "Secret" && slices.Contains([]string{".yaml", ".yml", ".json", ""}, path.Ext(name)) && s.holdsValues(name)
 			found = append(found, ClearSecret{
-				Finding: repo.Finding{File: name, Line: at.Line, Text: text}, Value: value, Rendered: true, object: object, values: object == "",
+				Finding: repo.Finding{File: name, Line: at.Line, Text: text}, Value: value, Rendered: rendered, object: object, values: object == "",
 			})
 		}
 	}

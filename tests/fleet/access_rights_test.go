@@ -138,6 +138,11 @@ func TestTakingARightGivesNone(t *testing.T) {
 		}
 	}
 
+	must("create boss --role atoll-fleet-admin")
+	if _, err := ofBinary("grant boss --role viewer --sites region=south"); err == nil {
+		t.Error("a viewer's grant has locked an administrator out")
+	}
+
 	// The first sequence has the mistakes that are known, and the others look for more.
 	sequences := [][]string{{
 		"create ann0 --role atoll-fleet-editor", "grant ann0 --role operator --sites region=south", "create Ann0 --role operator --sites region=south",

@@ -77,10 +77,13 @@ func TestRefusedSecretsAreNotStored(t *testing.T) {
 		w.git("reset", "-q", "--hard", base)
 	}
 	for name, files := range map[string]map[string]string{
-		"notes.txt:1":      {"notes.txt": "# " + token},
-		"vendor/README.md": {"vendor/Chart.yaml": "name: db\n", "vendor/README.md": token},
+		"notes.txt:1":       {"notes.txt": "# " + token},
+		"pay/secret.yaml:4": {"pay/secret.yaml": unencryptedTill(leakedPassword)["shop/till.yaml"]}, // of no app
+		"db.yaml.orig:4":    {"shop/db.yaml.orig": unencryptedTill(leakedPassword)["shop/till.yaml"]},
+		"shop/.env:2":       {"shop/.env": "TOKEN_TTL=60\r\nDB_PASSWORD=" + leakedPassword + "\r\n"},
+		"vendor/README.md":  {"vendor/Chart.yaml": "name: db\n", "vendor/README.md": token},
 	} {
-		w.commit("a token", files)
+		w.commit("a secret that no app reads", files)
 		w.refuses(name, "main")
 		w.git("reset", "-q", "--hard", base)
 	}

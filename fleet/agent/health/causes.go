@@ -56,8 +56,15 @@ func betweenCrashes(p *corev1.Pod, now time.Time) string {
 	return ""
 }
 
+// missingCommand matches the part of the runtime's error that says why a command did not start.
+var missingCommand = regexp.MustCompile(`exec: "[^"\s]{1,100}": .{1,200}`)
+
 func describeCrash(container string, end *corev1.ContainerStateTerminated) string {
-	return fmt.Sprintf("container %s ends again and again: %s, exit code %d", container, cmp.Or(end.Reason, "Error"), end.ExitCode)
+	text := fmt.Sprintf("container %s ends again and again: %s, exit code %d", container, cmp.Or(end.Reason, "Error"), end.ExitCode)
+	if cause := missingCommand.FindString(end.Message); end.Reason == "StartError" && cause != "" {
+		text += ": " + cause
+	}
+	return text
 }
 
 // SetupFailure says why a pod does not get its volumes, its devices or its network; empty if that is not known.

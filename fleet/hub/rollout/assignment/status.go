@@ -9,6 +9,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/hub/rollout"
+	"github.com/atollhq/atoll/internal/printable"
 	"github.com/atollhq/atoll/internal/prose"
 )
 
@@ -32,7 +33,7 @@ func (r *Rollout) APIStatus() api.RolloutStatus {
 			out.Message = fmt.Sprintf("held by %s%s", r.SteeredBy, strings.TrimPrefix(s.Message, "held"))
 		}
 		if r.Spec.Reason != "" {
-			out.Message += ": " + r.Spec.Reason
+			out.Message += ": " + printable.Line(r.Spec.Reason)
 		}
 	}
 	for i, one := range s.Waves {

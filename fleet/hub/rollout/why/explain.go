@@ -103,12 +103,12 @@ type answer struct {
 }
 
 // otherFailures lists the failing apps of the site that the answer has not named yet, whichever rollout brought them.
-// If the answer is that the site runs the release, apps that an earlier release is still changing are listed too.
+// So it does those that another rollout is starting, and all that still change if the site runs the release.
 func (a *answer) otherFailures() (text string) {
 	runs := a.verdict() == rollout.Healthy
 	for _, st := range slices.SortedFunc(slices.Values(a.reported), func(x, y wire.AppStatus) int { return cmp.Compare(x.Name, y.Name) }) {
 		_, unfit := a.site.Unfit[st.Name]
-		suspect := st.Facts.Rollback == wire.RollingBack || st.Facts.Suspect
+		suspect := st.Facts.Rollback == wire.RollingBack || st.Facts.Suspect || (st.State == wire.StateProgressing && !a.r.Covers(st.Name))
 		if v := a.verdictOf(st.Name); st.Name != a.named && !unfit && v != rollout.Healthy && (runs || suspect || v != rollout.Changing) {
 			text += "\n" + a.describe(&st)
 		}
