@@ -36,7 +36,7 @@ func newBusyFleet(t *testing.T, name, strategy string) *busyFleet {
 			app + "/m.yaml":   keptMap(app, "'${v} ${printer}'"),
 		})
 	}
-	f.push("a", "1")
+	awaitRollout(t, f.push("a", "1"), api.RolloutDone) // until then, every site counts as a canary
 	f.expect("a", "v", "1", busySites)
 	f.strategy = strategy
 	return f
