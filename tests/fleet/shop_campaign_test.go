@@ -403,8 +403,8 @@ func (c *campaign) crashingRelease() {
 	files["apps/till/app.yaml"] += "strategy: {progressDeadline: 20s}\n" // the site rolls back only at the deadline
 	till := c.pushApp(c.work, "till", files)
 	c.awaitApp("till", wire.StateRolledBack, "")
-	c.awaitRollout(till.rollout, "done, with one rollback", func(st api.RolloutStatus) bool {
-		return st.State == api.RolloutDone && st.Totals.RolledBack == 1
+	c.awaitRollout(till.rollout, "halted, with one rollback", func(st api.RolloutStatus) bool {
+		return st.State == api.RolloutHalted && st.Totals.RolledBack == 1
 	})
 	c.crashed = true
 }

@@ -95,7 +95,7 @@ func (s *shop) undoPastAFailedRelease() {
 	s.work.commit("Give up sooner", map[string]string{"fleet.yaml": strings.Replace(fleetFile, "progressDeadline: 3m", "progressDeadline: 30s", 1)})
 	crashing := s.pushTill("2-crash")
 	s.hubSays(`till +rolledBack`, "fleet", "site", "show", shopName)
-	s.hubSays(crashing+` +Done +1/1 +1 +0 +1`, "fleet", "rollout", "list")
+	s.hubSays(crashing+` +Halted +1/1 +1 +0 +1`, "fleet", "rollout", "list")
 	s.work.commit("Wait as before", map[string]string{"fleet.yaml": fleetFile})
 	s.release = s.pushTill("3-wrong")
 	s.awaitTrading(shopName)
