@@ -44,7 +44,7 @@ func TestSourceFieldsOfAnotherTypeGetAWarning(t *testing.T) {
 		request := admission.NewAttributesRecord(source, nil, source.GroupVersionKind(), "", "fleet", objects.Sources, "",
 			admission.Create, nil, false, &user.DefaultInfo{Name: "admin"})
 		var got warnings
-		checktest.NoError(t, new(admit.Plugin).Validate(warning.WithWarningRecorder(t.Context(), &got), request, nil))
+		checktest.NoError(t, (&admit.Plugin{Full: func() error { return nil }}).Validate(warning.WithWarningRecorder(t.Context(), &got), request, nil))
 		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
 			t.Errorf("%s: warnings %q, want %q", spec, got, want)
 		}
