@@ -112,7 +112,7 @@ func (s *shop) readyTillRefusesSales() {
 		return nil
 	})
 	s.awaitHubVerdict(wire.CannotTrade, "CheckFailed", "status 500")
-	s.awaitShown(shopName, `till +rolledBack .*could not trade after this release: check sale fails.*status 500`)
+	s.awaitShown(shopName, `till +rolledBack .*could not trade after this release: .*check sale fails.*status 500`)
 	s.awaitSelling()
 	s.hubSays(release+` +Halted +1/1 +1 +0 +1`, "fleet", "rollout", "list")
 	s.hub.atoll("fleet", "rollout", "undo", "--reason", "sales fail", "--to", s.release, release)
