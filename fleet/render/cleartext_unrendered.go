@@ -49,7 +49,7 @@ func NewSecretScanner(read func(name string) ([]byte, error)) *SecretScanner {
 // Scan returns the secrets in a version of a file, whether or not an app allows them.
 func (s *SecretScanner) Scan(name string, data []byte) (found []ClearSecret) {
 	data = plaintext.Decode(data)
-	if strings.Contains("/"+path.Dir(name), "/.") && path.Dir(name) != "." || isBinary(data) {
+	if (strings.Contains("/"+path.Dir(name), "/.") && path.Dir(name) != ".") || isBinary(data) {
 		return nil
 	}
 	for _, p := range secretPatterns() {
@@ -190,7 +190,7 @@ func (s *SecretScanner) chartsOwn(name string) bool {
 	for _, dir := range directoriesOf(name) {
 		data, _ := s.read(path.Join(dir, "app.yaml")) // most directories have none
 		eachEntry(parseApp(data), func(key string, files *yaml.Node) {
-			named = named || key == "valuesFiles" && slices.ContainsFunc(files.Content, func(file *yaml.Node) bool { return path.Join(dir, file.Value) == name })
+			named = named || (key == "valuesFiles" && slices.ContainsFunc(files.Content, func(file *yaml.Node) bool { return path.Join(dir, file.Value) == name }))
 		})
 	}
 	return !named
@@ -293,7 +293,7 @@ func (all ClearTextAllowances) Allow(secret ClearSecret) bool {
 		for _, entry := range entries {
 			named, _ := path.Match(entry, secret.object) // a malformed entry allows nothing
 			ownValues := secret.values && objectEntry.MatchString(entry) && slices.Contains(directoriesOf(secret.File), dir)
-			if named && secret.object != "" || ownValues || allowsFile(dir, entry, secret.File) {
+			if (named && secret.object != "") || ownValues || allowsFile(dir, entry, secret.File) {
 				return true
 			}
 		}
