@@ -98,7 +98,8 @@ func TestImportReferenceAgreesOnARepository(t *testing.T) {
 		}
 		return err
 	}))
-	for _, line := range differences(t, runReference(t, strings.Fields(os.Getenv("ATOLL_IMPORT_ARGUMENTS"))...), files) {
+	printed := runReference(t, strings.Fields(os.Getenv("ATOLL_IMPORT_ARGUMENTS"))...)
+	for _, line := range append(differences(t, printed, files), refusedByPush(files)...) {
 		t.Error(line)
 	}
 }

@@ -125,6 +125,29 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 			"a/fleet.yaml": "defaultNamespace: a", "a/m.yaml": printer + "\n---\n" + mapWith("a", ""), "b/fleet.yaml": "defaultNamespace: b", "b/m.yaml": printer + "\n---\n" + mapWith("b", ""),
 			"c/fleet.yaml": "helm: {repo: 'https://ORIGIN/none', chart: printers}",
 		}, clusters: rancherClusters + gitRepo("shops", "paths: [a, b, c], "+toAll), left: "apps/c/app.yaml", written: "!is left to"},
+		"a second Kustomization in gotk-sync.yaml": {old: texts{
+			"oslo/flux-system/gotk-sync.yaml": fluxSync("flux-system", "path: ./oslo/flux-system") + fluxSync("all", "path: ./all"),
+			"all/shop.yaml":                   fluxSync("shop", "path: shop"), "shop/m.yaml": mapWith("menu", ""),
+		}, written: "sites [oslo]", at: texts{"oslo": `"name":"menu"`}},
+		"an Application that the app of apps does not lead to": {old: texts{
+			"root.yaml": argoApp("root", "source: {"+ownRepository+", path: apps}"), "menu/m.yaml": mapWith("menu", ""), "old/m.yaml": mapWith("old", ""),
+			"apps/menu.yaml": argoApp("menu", "source: {"+ownRepository+", path: menu}"), "retired/old.yaml": argoApp("old", "source: {"+ownRepository+", path: old}"),
+		}, left: "may be retired: retired"},
+		"helmCharts without a namespace": {old: texts{
+			"a.yaml": argoApp("a", "source: {"+ownRepository+", path: a}"), "a/kustomization.yaml": "helmCharts: [{name: till, repo: 'https://ORIGIN/charts', version: 1.0.0}]",
+		}, left: ".Release.Namespace was Helm's default, and is now shop"},
+		"an option that Argo CD does not have": {old: texts{
+			"a.yaml": argoObject("Application", "a", "destination: {name: oslo}, syncPolicy: {syncOptions: [allowEmpty=true]}, source: {"+ownRepository+", path: a}"), "a/m.yaml": mapWith("menu", ""),
+		}, at: texts{"oslo": `"name":"menu"`}},
+		"targetNamespace in a fleet.yaml": {old: texts{"till/fleet.yaml": "defaultNamespace: pos\ntargetNamespace: unread", "till/m.yaml": mapWith("till", "")},
+			clusters: rancherClusters + gitRepo("shops", "paths: [till], "+toAll), at: texts{"oslo": `"namespace":"pos"|!unread`}},
+		"Flux annotates what a kustomization without resources generates": {old: flux("", texts{
+			"shop/kustomization.yaml": "configMapGenerator: [{name: menu, literals: [a=b]}]",
+		}), written: "annotations about their origin"},
+		"a ConfigMap that only gives values": {old: flux("", texts{
+			"shop/r.yaml": tillRelease + "valuesFrom: [{kind: ConfigMap, name: values}]", "shop/s.yaml": tillSource,
+			"shop/m.yaml": "{apiVersion: v1, kind: ConfigMap, metadata: {name: values, namespace: shop}, data: {values.yaml: 'note: -map'}}",
+		}), written: "give Flux values or variables are left out", at: texts{"oslo": "1.0.0-map"}},
 		"another kind among the clusters": {old: texts{"till/m.yaml": mapWith("till", "")}, left: "CLUSTER oslo in the file of --clusters",
 			clusters: strings.Replace(rancherClusters, "kind: Cluster", "kind: CLUSTER", 1) + gitRepo("shops", "paths: [till], "+toAll)},
 		"a GitRepo on another branch": {old: texts{"till/Chart.yaml": tillChart, "till/templates/m.yaml": remotetest.Template},

@@ -100,7 +100,27 @@ func (i *importing) run() string {
 		i.files[name] = &fstest.MapFile{Data: i.result.Files[name]}
 		text += fmt.Sprintf("== %s\n%s", name, i.result.Files[name])
 	}
+	if found := refusedByPush(i.result.Files); len(found) > 0 {
+		i.t.Errorf("the hub would refuse the first commit:\n%s", strings.Join(found, "\n"))
+	}
 	return text
+}
+
+// refusedByPush returns the secrets that the hub finds in a commit without rendering it, and does not leave to the plan.
+func refusedByPush(files map[string][]byte) (found []string) {
+	all := fstest.MapFS{}
+	for name, data := range files {
+		all[name] = &fstest.MapFile{Data: data}
+	}
+	scanner, allowances := render.NewSecretScanner(all.ReadFile), render.ReadClearTextAllowances(all)
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		for _, secret := range scanner.Scan(name, files[name]) {
+			if !secret.Rendered && !allowances.Allow(secret) {
+				found = append(found, "refused | "+secret.Finding.String())
+			}
+		}
+	}
+	return found
 }
 
 // at plans the new repository with the lock that it has, and returns what a site gets.

@@ -15,15 +15,20 @@ import (
 // startFlux reads a cluster's directory with the Kustomization that `flux bootstrap` has written for it, if there is one.
 func (w *walk) startFlux(u *unit, dir string) {
 	self := Tree{"metadata": Tree{"name": "flux-system", "namespace": "flux-system"}, "spec": Tree{"prune": true}}
-	bootstrap, err := w.Kustomize(w.input, path.Join(dir, "flux-system"))
-	if file := path.Join(dir, "flux-system", "gotk-sync.yaml"); err != nil { // many repositories lack the kustomization, or both
+	system := path.Join(dir, "flux-system")
+	if w.exists(dir, "gotk-sync.yaml") { // Flux syncs only its own directory, and so leaves nothing out of it
+		system = dir
+	}
+	file := path.Join(system, "gotk-sync.yaml")
+	bootstrap, err := w.Kustomize(w.input, system)
+	if err != nil { // many repositories lack the kustomization, or both
 		for _, object := range w.read(file) {
 			bootstrap = append(bootstrap, Object{object, file})
 		}
 	}
 	for _, o := range bootstrap {
 		w.apply(o)
-		if kindOf(o.Data) == "" && o.Data["kind"] != "Secret" && path.Base(o.File) != "gotk-components.yaml" && nameOf(o.Data) != "flux-system" {
+		if system != dir && kindOf(o.Data) == "" && o.Data["kind"] != "Secret" && path.Base(o.File) != "gotk-components.yaml" && nameOf(o.Data) != "flux-system" {
 			u.shared.todo(Compare, "%s is left out with the directory flux-system", o.File)
 		} else if isApp(o.Data) && nameOf(o.Data) != "flux-system" {
 			w.queue = append(w.queue, pending{Object: o, written: o.Data, parent: u})
@@ -32,7 +37,7 @@ func (w *walk) startFlux(u *unit, dir string) {
 			self, u.files = o.Data, append(u.files, o.File)
 		}
 	}
-	w.seen[keyOf(fluxKustomization, "flux-system", "flux-system")] = Object{self, path.Join(dir, "flux-system", "gotk-sync.yaml")}
+	w.seen[keyOf(fluxKustomization, "flux-system", "flux-system")] = Object{self, file}
 	u.name, u.key = "cluster", "cluster"
 	w.fluxKustomization(u, merge(self, Tree{"spec": Tree{"path": dir, "sourceRef": Tree{"kind": "GitRepository", "name": "flux-system"}}}))
 }

@@ -73,7 +73,9 @@ func (w *walk) build(file string, edits Tree, edit func([]byte) ([]byte, error))
 		files.Add(file, text)
 		b.objects, b.err = w.Kustomize(files, dir)
 	}
-	b.addsMetadata = !isEmpty(merge(w.read(file)...)["buildMetadata"])
+	k := merge(w.read(file)...)
+	byFlux := edit != nil && len(k) > 0 && isEmpty(k["resources"]) // its generator sets buildMetadata then
+	b.addsMetadata = byFlux || !isEmpty(k["buildMetadata"])
 	b.read = slices.Sorted(maps.Keys(w.input.reads))
 	return b
 }
@@ -150,7 +152,11 @@ func (w *walk) inflatedCharts(parent *unit, file string, k, top Tree, beside []O
 		u.skipsCRDs, u.app.APIVersions = !take[bool](entry, "includeCRDs"), takeTexts(entry, "apiVersions")
 		a := u.app
 		a.Release, a.RunHooks, a.Guards = cmp.Or(release, "release-name"), parent.app.RunHooks, parent.app.Guards
-		a.Namespace = cmp.Or(get[string](entry, "namespace"), get[string](top, "namespace"), get[string](k, "namespace"), parent.app.Namespace)
+		a.Namespace = cmp.Or(get[string](entry, "namespace"), get[string](top, "namespace"), get[string](k, "namespace"))
+		if a.Namespace == "" && cmp.Or(parent.app.Namespace, "default") != "default" {
+			u.todo(Compare, "kustomize gave the chart no namespace, so its .Release.Namespace was Helm's default, and is now %s", parent.app.Namespace)
+		}
+		a.Namespace = cmp.Or(a.Namespace, parent.app.Namespace)
 		if values := take[string](entry, "valuesFile"); values != "" {
 			w.addValuesFile(u, dir, values)
 		}

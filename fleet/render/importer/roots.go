@@ -66,8 +66,9 @@ func (im *importer) findPaths(ofBundles map[string]bool) (paths []Path) {
 	named := map[string]int{}
 	for _, dir := range im.found.fluxClusters {
 		if _, err := fs.Stat(im.Files, dir); err == nil {
-			named[path.Base(dir)]++
-			paths = append(paths, Path{path.Base(dir), dir})
+			site := path.Base(strings.TrimSuffix(dir, "/flux-system"))
+			named[site]++
+			paths = append(paths, Path{site, dir})
 		}
 	}
 	for i, p := range paths {
@@ -79,6 +80,7 @@ func (im *importer) findPaths(ofBundles map[string]bool) (paths []Path) {
 		return paths
 	}
 	var reached []map[string]bool // the files that each of paths leads to
+	managed := map[string]int{}   // how many files with apps each directory reaches through its own apps
 	leadsTo := func(files map[string]bool, dir string) bool {
 		if own := kustomizationIn(im.Files, dir); own != "" && im.found.leads[dir] {
 			return files[own]
@@ -93,7 +95,13 @@ func (im *importer) findPaths(ofBundles map[string]bool) (paths []Path) {
 		}
 		trial := im.newWalk(defaultSite)
 		trial.start(dir)
-		files := filesRead(trial.finish())
+		units := trial.finish()
+		files, own := filesRead(units), filesRead(units[:1])
+		for _, file := range im.found.appFiles {
+			if files[file] && !own[file] {
+				managed[dir]++
+			}
+		}
 		for i := len(paths) - 1; i >= 0; i-- {
 			if leadsTo(files, paths[i].Dir) {
 				paths, reached = slices.Delete(paths, i, i+1), slices.Delete(reached, i, i+1)
@@ -110,7 +118,27 @@ func (im *importer) findPaths(ofBundles map[string]bool) (paths []Path) {
 			active = append(active, p)
 		}
 	}
+	im.reportStrays(active, managed)
 	return active
+}
+
+// reportStrays asks about the directories that an app of apps does not lead to. They may be applied by hand, or retired.
+func (im *importer) reportStrays(paths []Path, managed map[string]int) {
+	if len(paths) < 2 {
+		return
+	}
+	root := slices.MaxFunc(paths, func(a, b Path) int { return managed[a.Dir] - managed[b.Dir] })
+	if managed[root.Dir] == 0 {
+		return
+	}
+	var others []string
+	for _, p := range paths {
+		if p != root {
+			others = append(others, p.Dir)
+		}
+	}
+	im.todo(GivePath, "the apps in %s do not lead to these directories, which were taken for applied by hand and may be retired: %s",
+		root.Dir, strings.Join(others, ", "))
 }
 
 func filesRead(units []*unit) map[string]bool {

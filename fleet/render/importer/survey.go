@@ -195,12 +195,15 @@ func objectsOf(documents []any) (objects []Tree) {
 // findFluxClusters returns the directories that follow Flux's convention: those that were bootstrapped, and those in
 // clusters/ that have Kustomizations or HelmReleases.
 func (s *survey) findFluxClusters() (dirs []string) {
+	synced := map[string]bool{} // people add their own Kustomizations below the one of `flux bootstrap`
 	for _, o := range s.objects {
 		parts := strings.Split(path.Dir(o.File), "/")
 		i := slices.Index(parts, "clusters")
 		switch kind := kindOf(o.Data); {
 		case kind == fluxKustomization && path.Base(o.File) == "gotk-sync.yaml":
-			dirs = append(dirs, path.Join(".", get[string](o.Data, "spec.path")))
+			if !synced[o.File] {
+				dirs, synced[o.File] = append(dirs, path.Join(".", get[string](o.Data, "spec.path"))), true
+			}
 		case (kind == fluxKustomization || kind == fluxRelease) && i >= 0 && i+1 < len(parts) && parts[i+1] != "base":
 			dirs = append(dirs, path.Join(parts[:i+2]...))
 		}

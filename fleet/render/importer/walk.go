@@ -175,6 +175,9 @@ func (w *walk) finish() []*unit {
 	for _, u := range w.units {
 		if len(u.expected) > 0 && !slices.ContainsFunc(u.expected, func(o Object) bool { return !w.onlySteers(o.Data) }) {
 			u.app = nil
+			if slices.ContainsFunc(u.expected, func(o Object) bool { return o.Data["kind"] == "ConfigMap" }) {
+				u.note("ConfigMaps that give Flux values or variables are left out where no other object is beside them")
+			}
 		}
 	}
 	return w.units

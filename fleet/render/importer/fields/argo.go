@@ -21,6 +21,7 @@ func argoTables() []Table {
 					"PruneLast=true PruneLast=false Prune=true Delete=true Validate=true Replace=false Force=false FailOnSharedResource=true FailOnSharedResource=false "+
 					"SkipDryRunOnMissingResource=true ClientSideApplyMigration=true ClientSideApplyMigration=false RespectIgnoreDifferences=false "+
 					"PrunePropagationPolicy=foreground PrunePropagationPolicy=background"), sitesApply},
+			{NoEffect, options("allowEmpty=true"), "Argo CD Autopilot writes it, and Argo CD has no such option"},
 			{Noted, "ignoreDifferences.* " + options("RespectIgnoreDifferences=true"), drift},
 			{Noted, options("Replace=true"), force},
 			{Noted, options("Validate=false"), checks},

@@ -10,8 +10,8 @@ import (
 	"github.com/atollhq/atoll/internal/checktest"
 )
 
-// removed are fields of earlier versions, which repositories still have.
-var removed = []string{"patchesStrategicMerge", "patchesJson6902", "validation", "gitImplementation"}
+// unread are fields that repositories have and the tools' types lack: those of earlier versions, and a common mistake.
+var unread = []string{"patchesStrategicMerge", "patchesJson6902", "validation", "gitImplementation", "targetNamespace"}
 
 // testdata/fields.txt has the fields of the tools' types. A soak test holds that file against those types.
 func TestTheTableHasTheToolsFields(t *testing.T) {
@@ -34,7 +34,7 @@ func TestTheTableHasTheToolsFields(t *testing.T) {
 				path, _, _ := strings.Cut(field, "=")
 				above, wide := strings.CutSuffix(path, "*")
 				covers := func(name string) bool { return name == path || (wide && strings.HasPrefix(name, above)) }
-				if listed[field] || (!slices.ContainsFunc(all, covers) && !slices.Contains(removed, path)) {
+				if listed[field] || (!slices.ContainsFunc(all, covers) && !slices.Contains(unread, path)) {
 					t.Errorf("%s: %s is listed twice, or is no field of the tool", table.Section, field)
 				}
 				rest, listed[field] = slices.DeleteFunc(rest, covers), true

@@ -44,6 +44,7 @@ func rancherTables() []Table {
 		{RancherBundle, slices.Concat([]Entry{
 			{Converted, "name labels targets targetCustomizations targetCustomizationMode=FirstMatch targetCustomizationMode=AllMatches " +
 				"dependsOn.name dependsOn.selector.* " + below("overrideTargets.", selectors), ""},
+			{NoEffect, "targetNamespace", "Rancher Fleet reads it only in a GitRepo"},
 			{Noted, "dependsOn.acceptedStates", "`dependsOn` waits for health"},
 			{Noted, "rolloutStrategy.*", waves},
 			{Noted, "imageScans.*", Renovate},
