@@ -166,12 +166,12 @@ func (s *SecretScanner) scanDocument(name string, document *yaml.Node) (found []
 
 func scanSecretData(secret *yaml.Node, add func(at *yaml.Node, value, text string)) {
 	for _, field := range []string{"data", "stringData"} {
-		eachEntry(entryAt(secret, field), func(_ string, at *yaml.Node) {
+		eachEntry(entryAt(secret, field), func(key string, at *yaml.Node) {
 			value := at.Value
 			if plain, err := base64.StdEncoding.DecodeString(value); err == nil && field == "data" {
 				value = string(plain)
 			}
-			add(at, value, "a Secret in clear text")
+			add(at, value, field+"."+key+": a Secret in clear text")
 		})
 	}
 }
