@@ -93,7 +93,7 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 		"a plugin that runs kustomize, and a generated name": {old: texts{
 			"a.yaml":                 argoApp("web", "source: {"+ownRepository+", path: web, plugin: {name: build}}"),
 			"argocd/values.yaml":     "configs:\n  cmp:\n    plugins:\n      build:\n        generate: {command: [sh, -c], args: [kustomize build --enable-helm]}",
-			"web/kustomization.yaml": "configMapGenerator: [{name: menu, literals: [a=b]}]\nhelmCharts: [{name: till, repo: 'https://ORIGIN/charts', releaseName: front}]",
+			"web/kustomization.yaml": "namespace: shop\nconfigMapGenerator: [{name: menu, literals: [a=b]}]\nhelmCharts: [{name: till, repo: 'https://ORIGIN/charts', releaseName: front}]",
 		}, at: texts{"main": `"name":"menu"|of-front`}},
 		"a plugin that does more": {old: texts{
 			"a.yaml": argoApp("web", "source: {"+ownRepository+", path: web, plugin: {name: build}}"), "web/m.yaml": mapWith("a", ""),

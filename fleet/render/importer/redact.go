@@ -51,7 +51,12 @@ func (r *redactor) tasksIn(text []byte) (tasks []task) {
 	return tasks
 }
 
-func withoutMarkers(text []byte) []byte { return withheldValue.ReplaceAll(text, nil) }
+// encodedMarker is a marker as a secretGenerator writes it.
+var encodedMarker = regexp.MustCompile(`d2l0aGhlbGQ[A-Za-z0-9+/]{11}==`)
+
+func withoutMarkers(text []byte) []byte {
+	return withheldValue.ReplaceAll(encodedMarker.ReplaceAll(text, []byte(`""`)), nil)
+}
 
 // redact returns data itself if the file has no secret. A chart's template gets only the search for keys and tokens.
 func (r *redactor) redact(name string, data []byte, isTemplate bool) []byte {
