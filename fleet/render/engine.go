@@ -36,7 +36,8 @@ type variant struct {
 	inUse         bool          // by a site
 	greedy        bool          // it needs more memory or time than it may have
 
-	upgrade skew.Upgrade
+	upgrade     skew.Upgrade
+	repeatedEnv []string // the environment variables of which settleEnv has removed an entry
 
 	chartVariables []string        // that the app's Helm values use
 	values         manifest.Values // those of them that the chart is given; nil if it sees ${name} for all

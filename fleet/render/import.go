@@ -203,7 +203,10 @@ func (w *work) renderedForImport(app *repo.App) (out importer.Rendered, built bo
 			}
 		}
 		for _, f := range orderFindings(v) {
-			out.Order = append(out.Order, f.Text+"; "+f.Try)
+			out.Notes = append(out.Notes, f.Text+"; "+f.Try)
+		}
+		for _, name := range v.repeatedEnv {
+			out.Notes = append(out.Notes, "a container sets "+name+" more than once, and sites get only the entry that has effect")
 		}
 	}
 	out.Unknown = slices.Sorted(maps.Keys(unknown))

@@ -25,6 +25,9 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 			doubling[fmt.Sprintf("l%d/%s/kustomization.yaml", level, side)] = fmt.Sprintf("{namePrefix: %s, resources: [../../l%d]}", side, level+1)
 		}
 	}
+	localRelease := func(spec string) string {
+		return releaseHead + "chart: {spec: {chart: till, " + spec + ", sourceRef: {kind: GitRepository, name: flux-system}}}"
+	}
 	const fromSecret = "postBuild: {substituteFrom: [{kind: Secret, name: shared}]}"
 	for name, c := range map[string]struct {
 		old      texts
@@ -45,6 +48,26 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 			"shop/r.yaml":      releaseHead + "chart: {spec: {chart: till, valuesFiles: [till/live.yaml], sourceRef: {kind: GitRepository, name: flux-system}}}",
 			"till/values.yaml": "{training: true, tax: {rate: 1, test: true}}", "till/live.yaml": "tax: {rate: 25}",
 		})), at: texts{"oslo": "{tax:{rate:25}}"}},
+		"values.yaml alone is no list of valuesFiles": {old: flux("", chart(texts{
+			"shop/r.yaml": localRelease("valuesFiles: [values.yaml]"), "till/values.yaml": "tax: 1", "values.yaml": "tax: 2",
+		})), at: texts{"oslo": "{tax:1}"}},
+		"valuesFiles that are all missing": {old: flux("", chart(texts{
+			"shop/r.yaml": localRelease("valuesFiles: [none.yaml], ignoreMissingValuesFiles: true"), "till/values.yaml": "tax: 1",
+		})), at: texts{"oslo": `"values":"{}"`}},
+		"valuesFiles and a subchart": {old: flux("", chart(texts{
+			"shop/r.yaml": localRelease("valuesFiles: [live.yaml]"), "till/values.yaml": "db: {size: 1}", "live.yaml": "db: {name: a}",
+			"till/charts/db/Chart.yaml": "{apiVersion: v2, name: db, version: 1.0.0}", "till/charts/db/values.yaml": "size: 2",
+		})), left: "a null under values.db"},
+		"a claim that Flux creates once": {old: flux("", texts{"shop/m.yaml": onceClaim}), written: "grows if its manifest", at: texts{"oslo": `drift":"merge"`}},
+		"the key of an existing Secret": {old: chart(texts{
+			"a.yaml":           argoApp("till", "source: {"+ownRepository+", path: till}"),
+			"till/values.yaml": "{a: {existingSecret: db, secretKey: db-password}, b: {existingSecret: '', secretKey: hunter}, c: {existingSecret: db, secretKey: h7Nt3r}}",
+		}), left: "secretKey is left empty", written: "db-password|!hunter|!h7Nt3r"},
+		"a repeated environment variable": {old: flux("", texts{
+			"shop/m.yaml": strings.Replace(cityDeployment, "name: a,", "name: a, env: [{name: TZ, value: UTC}, {name: TZ, value: UTC}],", 1),
+		}), written: "sets TZ more than once|!rendered objects"},
+		"folded text that kustomize changes": {old: flux("", texts{"shop/m.yaml": configMap + "  rule: >-\n    a\n      b\n    c\n---\n" + tillSource}),
+			written: "before its indented lines: shop/m.yaml|!rendered objects", at: texts{"oslo": `"rule":"a\n  b\nc"`}},
 		"one task for a Secret's variables": {old: texts{
 			"clusters/oslo/apps.yaml": fluxSync("a", "path: a, "+fromSecret) + fluxSync("b", "path: b, "+fromSecret),
 			"a/m.yaml":                mapWith("a", "host: 'a.${DOMAIN}'"), "b/r.yaml": tillRelease + "values: {note: 'b.${DOMAIN}'}\n---\n" + tillSource,
@@ -167,5 +190,19 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 				expect(t, i.at(site), strings.Split("!refused|"+want, "|")...)
 			}
 		})
+	}
+}
+
+func TestPlanOfAnImportAsksOnceForAVariable(t *testing.T) {
+	old := texts{}
+	for _, app := range []string{"a", "b"} {
+		old["clusters/oslo/"+app+".yaml"] = fluxSync(app, "path: "+app+", postBuild: {substituteFrom: [{kind: Secret, name: shared}]}")
+		old[app+"/m.yaml"] = mapWith(app, "host: 'a.${DOMAIN}'")
+	}
+	i := newImporting(t, tillOrigin(t), old)
+	i.run()
+	plan := i.at("oslo")
+	if expect(t, plan, "no value for DOMAIN, which apps a and b require"); strings.Count(plan, "no value for") != 1 {
+		t.Error(plan)
 	}
 }

@@ -17,6 +17,9 @@ func markedJob(name, annotations string) string {
 		"spec: {template: {spec: {restartPolicy: Never, containers: [{name: main, image: 'tool:1'}]}}}\n"
 }
 
+const onceClaim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, annotations: {kustomize.toolkit.fluxcd.io/ssa: IfNotPresent}}, " +
+	"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}"
+
 // indexOf is a commit as a release before the next one. An accepted commit is not checked, like one of an older hub.
 func indexOf(t *testing.T, files fstest.MapFS) render.Index {
 	t.Helper()
@@ -42,6 +45,7 @@ func TestMarksOfOtherTools(t *testing.T) {
 		"replace":               {rawRepo("", markedMap(argo+"sync-options: Replace=true")), "accepted|Replace=true has no effect"},
 		"created once":          {rawRepo("", markedMap(flux+"ssa: IfNotPresent")), "refused|overwrite|drift: merge"},
 		"its remedy":            {rawRepo("", markedMap(flux+"ssa: IfNotPresent, fleet.atoll.dev/drift: merge")), "accepted|!warning"},
+		"a claim created once":  {rawRepo("", onceClaim), `accepted|"fleet.atoll.dev/drift":"merge"|!has no effect`},
 		"a delete hook":         {rawRepo("", cleanUp), "refused: web/raw/m.yaml:4|when it installs|runHooks: true"},
 		"a skipped object":      {rawRepo("", markedMap(argo+"hook: Skip")), "refused|leaves the object out"},
 		"a migration":           {rawRepo("", markedJob("name: migrate", argo+"hook: PreSync")), "accepted|warning|runHooks: true"},

@@ -3,6 +3,7 @@ package render
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render/check"
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/internal/prose"
 )
 
 // checkSites checks what every site says against what its apps ask for, and that its apps fit together.
@@ -23,12 +25,15 @@ func (w *work) checkSites(ctx context.Context) {
 	combinations := map[string][]clash{}
 	var last *place
 	for _, s := range w.sites {
+		lacking := map[string][]string{} // the apps that require each variable without a value
 		for _, a := range s.apps {
 			if n := needsOf(a.v); n.site == s {
 				a.valueSet = n.resolved
 			} else {
 				clear(scratch)
-				w.resolve(s, a, w.fleet.AddValuesFor(scratch, a.v.app, s.labels, s.own), n.builtins, n.names)
+				for _, name := range w.resolve(s, a, w.fleet.AddValuesFor(scratch, a.v.app, s.labels, s.own), n.builtins, n.names) {
+					lacking[name] = append(lacking[name], a.v.app.Name)
+				}
 				if a.unfit == nil { // a problem is reported for each app
 					n.site, n.resolved = s, a.valueSet
 				}
@@ -37,6 +42,7 @@ func (w *work) checkSites(ctx context.Context) {
 				w.checkWithValues(s, a)
 			}
 		}
+		w.reportLacking(s, lacking)
 		if last != nil && slices.EqualFunc(last.apps, s.apps, func(a, b *onSite) bool { return a.v == b.v }) {
 			s.lineup = last.lineup
 		} else {
@@ -94,7 +100,8 @@ func combination(s *place) string {
 }
 
 // resolve completes and checks the values of one app on one site. names are its declared variables, sorted.
-func (w *work) resolve(s *place, a *onSite, given map[string]repo.Given, builtins map[string]bool, names []string) {
+// It returns the required ones that have no value.
+func (w *work) resolve(s *place, a *onSite, given map[string]repo.Given, builtins map[string]bool, names []string) (lacking []string) {
 	app := a.v.app
 	if builtins[repo.VariableSite] {
 		given[repo.VariableSite] = repo.Given{Value: s.name}
@@ -127,16 +134,27 @@ func (w *work) resolve(s *place, a *onSite, given map[string]repo.Given, builtin
 		if _, ok := given[name]; ok || !app.Variables[name].Required || wrong[name] {
 			continue
 		}
-		if w.authors(s) {
-			try := fmt.Sprintf("add `%s:` under variables of the site or of one of its groups", name)
-			if namesSecret(name) {
-				try = useEncryptedFile
-			}
-			w.add(repo.Finding{File: s.file, Line: s.line, Key: "variables", Text: fmt.Sprintf("site %s has no value for %s, which app %s requires", s.name, name, app.Name),
-				Try: try})
-		}
+		lacking = append(lacking, name)
 		a.refuse("the site has no value for "+name, byPlatform(app.Team,
 			fmt.Sprintf("add `%s:` under variables of the site (%s), or of one of its groups in fleet.yaml", name, s.whereToEdit())))
+	}
+	return lacking
+}
+
+// reportLacking gives one finding for each variable without a value, however many apps require it.
+func (w *work) reportLacking(s *place, lacking map[string][]string) {
+	if len(lacking) == 0 || !w.authors(s) {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(lacking)) {
+		try := fmt.Sprintf("add `%s:` under variables of the site or of one of its groups", name)
+		if namesSecret(name) {
+			try = useEncryptedFile
+		}
+		apps := lacking[name]
+		text := fmt.Sprintf("site %s has no value for %s, which %s %s %s", s.name, name,
+			prose.Pick(len(apps), "app", "apps"), prose.List(apps), prose.Pick(len(apps), "requires", "require"))
+		w.add(repo.Finding{File: s.file, Line: s.line, Key: "variables", Text: text, Try: try})
 	}
 }
 

@@ -3,7 +3,9 @@ package importer
 import (
 	"cmp"
 	"context"
+	"maps"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/fluxcd/pkg/apis/meta"
@@ -62,6 +64,9 @@ func (o *fluxObject) values() Tree {
 // valuesFiles take the place of the chart's values.yaml in Flux, so the defaults that they do not repeat are set to null.
 func (o *fluxObject) valuesFiles(a *app, spec, source Tree) {
 	names, optional := takeTexts(spec, "valuesFiles"), take[bool](spec, "ignoreMissingValuesFiles")
+	if len(names) == 0 || (len(names) == 1 && path.Clean(names[0]) == "values.yaml") { // Flux takes that for no list, wherever the chart is
+		return
+	}
 	var given Tree
 	for _, name := range names {
 		switch {
@@ -73,8 +78,17 @@ func (o *fluxObject) valuesFiles(a *app, spec, source Tree) {
 			a.ValuesFiles, given = append(a.ValuesFiles, file), merge(given, merge(o.read(path.Join(o.dir, file))...))
 		}
 	}
-	if len(a.ValuesFiles) > 0 {
-		a.Values = merge(nulls(merge(o.read(path.Join(o.dir, a.Path, "values.yaml"))...), merge(given, a.Values)), a.Values)
+	if a.Path == "" {
+		return
+	}
+	dir := path.Join(o.dir, a.Path)
+	removed := nulls(merge(o.read(path.Join(dir, "values.yaml"))...), merge(given, a.Values))
+	a.Values = merge(removed, a.Values)
+	dependencies := get[[]any](merge(o.read(path.Join(dir, "Chart.yaml"))...), "dependencies")
+	for _, key := range slices.Sorted(maps.Keys(removed)) {
+		if o.exists(dir, "charts", key) || slices.ContainsFunc(dependencies, func(d any) bool { return cmp.Or(get[string](d, "alias"), nameOfRef(d)) == key }) {
+			o.todo(Compare, "a null under values.%s also removes the default of that subchart, which Flux's valuesFiles kept", key)
+		}
 	}
 }
 

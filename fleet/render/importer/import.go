@@ -67,7 +67,7 @@ type Rendered struct {
 	References []string
 	// ChartCRDs names the CustomResourceDefinitions that come from a chart's directory crds.
 	ChartCRDs []string
-	Order     []string // how sites order the objects differently
+	Notes     []string // how sites treat the objects differently
 }
 
 // Result is the new repository, and what is left to do in it.
@@ -119,6 +119,7 @@ type importer struct {
 	builds      map[string]build  // by directory and changes
 	valid       map[string]bool   // the manifests whose syntax was checked
 	bundleFiles map[string]bool   // the options of the bundles that were read
+	folded      map[string]bool   // whether kustomize changes a folded text of each file that it has read
 	plugins     map[string]bool   // whether each only runs kustomize; nil until one is needed
 }
 
@@ -133,7 +134,7 @@ func Import(o Options, tools Tools) (*Result, error) {
 	im := &importer{
 		Options: o, Tools: tools, input: newInput(o.Files, tools), clusters: map[string]*cluster{},
 		mounted: map[string]string{}, generated: map[string][]byte{}, builds: map[string]build{}, bundleFiles: map[string]bool{},
-		valid: map[string]bool{}, bySite: map[string]string{}, revisions: map[string]string{}, ownURLs: o.Remotes, ownRevision: o.Branch,
+		valid: map[string]bool{}, folded: map[string]bool{}, bySite: map[string]string{}, revisions: map[string]string{}, ownURLs: o.Remotes, ownRevision: o.Branch,
 	}
 	im.old = &Repository{Files: im.input}
 	im.progress("looking at all files")
@@ -158,6 +159,7 @@ func Import(o Options, tools Tools) (*Result, error) {
 			"name the root of the old repository; for a directory of manifests or a chart, add `--path DIR`")
 	}
 	im.noteUnused(units)
+	im.noteFolded()
 	return im.finish(units), nil
 }
 

@@ -31,6 +31,7 @@ func (w *walk) kustomize(u *unit, dir string, edits Tree, edit func([]byte) ([]b
 	if !known {
 		b = w.build(file, edits, edit)
 		w.builds[key] = b
+		w.findFolded(b.read)
 	}
 	if b.err != nil {
 		try := Correct

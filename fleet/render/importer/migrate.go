@@ -128,6 +128,9 @@ func patchesOf(entries []any, dir string) (all []patch) {
 }
 
 func toYAML(value any) string {
+	if n, isNode := value.(*yaml.Node); isNode {
+		unfold(n)
+	}
 	var out strings.Builder
 	e := yaml.NewEncoder(&out)
 	e.SetIndent(2)

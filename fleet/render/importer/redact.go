@@ -248,10 +248,29 @@ func (r *redactor) mapping(n *yaml.Node, key string, s scope) {
 			r.blank(value, label, s)
 		case chartSecret:
 			r.walk(value, name.Value, scope{s.offset, true, true, s.try})
-		case s.all || name.Value != "secretKey" || nodeAt(n, "secretName") == nil: // that pair refers to a Secret
+		case s.all || !namesKeyOfSecret(key, n, name.Value, value.Value):
 			r.walk(value, name.Value, s)
 		}
 	}
+}
+
+var (
+	secretsName = regexp.MustCompile(`(?i)^(existing\w*secret\w*|secret(name|ref|keyref|keys))$`)
+	keysName    = regexp.MustCompile(`^([a-z]+([A-Z][a-z]+)*|[A-Z]+)([._-]([a-z]+|[A-Z]+))*$`)
+)
+
+// namesKeyOfSecret reports whether an entry of a mapping says which key of a Secret has a value, as secretKey does
+// beside existingSecret. Charts also take the value itself there, so it must look like a name.
+func namesKeyOfSecret(parent string, mapping *yaml.Node, key, value string) bool {
+	if key == "secretKey" && nodeAt(mapping, "secretName") != nil {
+		return true
+	}
+	namesSecret := secretsName.MatchString(parent)
+	for i := 0; i+1 < len(mapping.Content); i += 2 {
+		other := mapping.Content[i+1]
+		namesSecret = namesSecret || (secretsName.MatchString(mapping.Content[i].Value) && other.Tag == "!!str" && other.Value != "")
+	}
+	return namesSecret && strings.HasSuffix(key, "Key") && keysName.MatchString(value)
 }
 
 func (r *redactor) scalar(n *yaml.Node, key string, s scope) {

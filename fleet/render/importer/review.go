@@ -10,6 +10,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/render/importer/fields"
 	"github.com/atollhq/atoll/fleet/render/manifest"
+	"github.com/atollhq/atoll/fleet/render/marks"
 )
 
 // review holds settings against the table of fields. It reports all that are not converted, and returns a copy with the others.
@@ -84,6 +85,9 @@ var toolMark = regexp.MustCompile(`^(argocd\.argoproj\.io|[a-z.]*\.fluxcd\.io|fl
 
 // reviewMarks holds the annotations and labels of an object against the table. Package marks carries out the converted ones.
 func (a *advice) reviewMarks(object Tree) {
+	if honoured, _ := marks.Read(object); slices.Contains(honoured, marks.CreatedOnce) {
+		a.note("a claim with `ssa: IfNotPresent` keeps its volume and class, but grows if its manifest asks for more than it has")
+	}
 	for _, field := range []string{"metadata.annotations", "metadata.labels"} {
 		all := get[Tree](object, field)
 		for _, key := range slices.Sorted(maps.Keys(all)) {

@@ -245,7 +245,7 @@ func completeApps(apps []*newApp, outcome Outcome) {
 				u.app.Allow.ClearText = rendered.References
 				u.note("the objects under allow.clearText only refer to secrets")
 			}
-			for _, text := range rendered.Order {
+			for _, text := range rendered.Notes {
 				u.note("%s", text)
 			}
 		}

@@ -44,6 +44,10 @@ var honoured = []Honoured{
 	{Mark{"argocd.argoproj.io/ignore-healthcheck", "true"}, Mark{"fleet.atoll.dev/health", "off"}},
 }
 
+// CreatedOnce is honoured on a PersistentVolumeClaim only. Its spec cannot change, except to grow, and sites keep the
+// volume, the class and a larger size of any claim.
+var CreatedOnce = Honoured{Mark{flux + "ssa", "IfNotPresent"}, Mark{takeover.AnnotationDrift, "merge"}}
+
 // Ignored is a mark that has no effect at a site.
 type Ignored struct {
 	Mark
@@ -56,7 +60,7 @@ type Ignored struct {
 
 var ignored = []Ignored{
 	{
-		Mark: Mark{flux + "ssa", "IfNotPresent"}, Harmful: true, settledBy: takeover.AnnotationDrift,
+		Mark: CreatedOnce.Theirs, Harmful: true, settledBy: takeover.AnnotationDrift,
 		Effect: "sites would overwrite the values that were changed there",
 		Try: "leave the fields that change out of the manifest, and annotate it with `" + takeover.AnnotationDrift +
 			": merge`; if all sites have the object, `ignore` freezes it",
@@ -80,7 +84,11 @@ var ignored = []Ignored{
 
 // Read returns the marks of an object. An annotation of atoll's that the object has already wins over the others.
 func Read(object wire.Manifest) (add []Honoured, report []Ignored) {
-	for _, h := range honoured {
+	candidates := honoured
+	if manifest.Text(object, "kind") == "PersistentVolumeClaim" {
+		candidates = append(slices.Clip(honoured), CreatedOnce)
+	}
+	for _, h := range candidates {
 		taken := slices.ContainsFunc(add, func(other Honoured) bool { return other.Ours.Key == h.Ours.Key })
 		if has(object, h.Theirs) && valueOf(object, h.Ours.Key) == "" && !taken {
 			add = append(add, h)

@@ -190,7 +190,8 @@ func (c *fluxCluster) writeChart(dir string, r *helmv2.HelmRelease) error {
 	if spec.SourceRef.Kind == "HelmRepository" {
 		return writeEcho(dir, spec.Chart, spec.Version)
 	}
-	if err := os.CopyFS(dir, os.DirFS(filepath.Join(c.root, spec.Chart))); err != nil || len(spec.ValuesFiles) == 0 {
+	isDefault := len(spec.ValuesFiles) == 1 && filepath.Clean(spec.ValuesFiles[0]) == "values.yaml" // BuildOptions.GetValuesFiles
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join(c.root, spec.Chart))); err != nil || len(spec.ValuesFiles) == 0 || isDefault {
 		return err
 	}
 	merged := common.Values{}
