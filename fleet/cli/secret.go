@@ -31,7 +31,7 @@ func secretTeamFlag() cli.Flag {
 func fleetSecret(s Streams) *cli.Command {
 	return &cli.Command{
 		Name:  "secret",
-		Usage: "encrypt Secrets for the repository, so that only the hub and the target sites can read them",
+		Usage: "encrypt secrets for the repository, so that only the hub and the target sites can read them",
 		Subcommands: []*cli.Command{
 			{
 				Name:        "recipient",
@@ -68,6 +68,8 @@ func fleetSecret(s Streams) *cli.Command {
 					return encryptFile(c, s, file)
 				},
 			},
+			secretImport(s),
+			secretReencrypt(s),
 		},
 	}
 }

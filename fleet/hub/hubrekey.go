@@ -36,7 +36,9 @@ func (h *Hub) rekeyRoutes() []route.Route {
 	p := h.parts
 	service := &hubkeys.Service{
 		DataDir: h.cfg.DataDir, HubID: h.id, Running: p.rekey, APIArgs: h.cfg.APIArgs, URLRoots: h.cfg.URLRoots, Audit: p.audit.Record,
-		Fleet: hubkeys.Fleet{Sites: h.sites, Regions: p.parent.WithOldTokens, Newest: p.newestRelease, Bundle: p.blobs.Read},
+		Fleet: hubkeys.Fleet{
+			Sites: h.sites, Regions: p.parent.WithOldTokens, Newest: p.newestRelease, Bundle: p.blobs.Read, Variables: p.releases.UnreadableVariables,
+		},
 	}
 	if h.several() {
 		service.Shared, service.Replicas = h.sharedKeys(), p.elector.RekeySteps

@@ -28,7 +28,10 @@ func (h *Hub) newMoves(p *parts) (*move.Service, error) {
 	}), err
 }
 
-func (p *parts) deliverable(ctx context.Context, b *wire.Bundle) error {
+func (p *parts) deliverable(ctx context.Context, site string, a wire.App, b *wire.Bundle) error {
+	if _, err := p.secretKeys.Variables().OpenApp(site, a, b.SecretVariables()); err != nil {
+		return fmt.Errorf("the hub cannot decrypt %w (see `atoll fleet secret reencrypt --for-region`)", err)
+	}
 	for _, document := range secrets.Documents(b) {
 		if !secrets.IsEncrypted(document) {
 			continue

@@ -103,7 +103,7 @@ var scopeRules = map[scopeRule][]string{
 		"GET /v1/sites/{site}/move", "PUT /v1/sites/{site}/move/arrival", "DELETE /v1/sites/{site}/move/arrival",
 		"PUT /v1/sites/{site}/move/departure", "DELETE /v1/sites/{site}/move/departure", "POST /v1/sites/{site}/move/finish",
 		"/v1/sites/{site}/move/backups/{object...} > GET /v1/sites/{site}/move/backups/",
-		"GET /v1/hub-rekey", "POST /v1/hub-rekey",
+		"GET /v1/hub-rekey", "POST /v1/hub-rekey", "POST /v1/secrets/variables",
 		"GET /v1/regions", "POST /v1/regions", "PATCH /v1/regions/{region}", "DELETE /v1/regions/{region}",
 		"/v1/regions/{region}/{path...} > GET /v1/regions/east/v1/status",
 	},

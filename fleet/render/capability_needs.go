@@ -39,6 +39,7 @@ func (v *variant) neededLevel(usesCopies func(*object) bool) (level int) {
 		{wire.CapabilityDurationFuncs, v.helm.atSite && v.helm.durationFuncs},
 		{wire.CapabilityMigration, hasOrHook(isMigration)},
 		{wire.CapabilityClosedLAN, sets("routeToPodsFrom")},
+		{wire.CapabilitySecretVariables, len(v.app.SecretVariables()) > 0},
 	} {
 		if need.applies {
 			level = max(level, need.level)

@@ -151,6 +151,8 @@ func (w *work) valuesForChart(v *variant, s *place) manifest.Values {
 			value = "UTC"
 		case err != nil:
 			value = sampleValue(d)
+		case d.Secret:
+			value = secretSample
 		}
 		values[name] = value
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/substitute"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/pkg/kube/dryrun"
 )
@@ -98,6 +99,10 @@ func (v *variant) allowsClearText(o *object) bool {
 
 // scanVariant refuses the secrets that the user wrote in clear text: in manifests, or in the values of a chart.
 func (w *work) scanVariant(v *variant) {
+	if len(v.computedSecrets()) > 0 {
+		return // the variant is refused, and its objects hold a sample
+	}
+	secret := v.app.SecretVariables()
 	for _, o := range v.all() {
 		if v.allowsClearText(o) {
 			continue
@@ -106,6 +111,7 @@ func (w *work) scanVariant(v *variant) {
 		checkPlaceholders(o, allow)
 		for _, e := range exposures(o) {
 			switch {
+			case substitute.Uses(e.value, secret): // such as a URL with a password; checkSecretVariables judges the place
 			case v.app.Engine == repo.Helm:
 				w.scanChartExposure(v, o, e, allow)
 			case !e.env && secrets.HoldsCiphertext(e.value):

@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atollhq/atoll/fleet/render/repo"
+	"github.com/atollhq/atoll/fleet/render/substitute"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/plaintext"
 )
@@ -37,6 +38,9 @@ type ClearSecret struct {
 
 // SecretScanner finds secrets in the files of one commit, without rendering it.
 type SecretScanner struct {
+	// SecretVariables returns the result of ReadSecretVariables. It may be nil, and is called only when that matters.
+	SecretVariables func() []string
+
 	read       func(name string) ([]byte, error)
 	generators map[string][]string // the files that secretGenerators read, by the directory of their kustomization
 }
@@ -69,8 +73,15 @@ func (s *SecretScanner) Scan(name string, data []byte) (found []ClearSecret) {
 	if path.Ext(name) == ".env" && !secrets.HoldsCiphertext(string(data)) && !s.chartsOwn(name) {
 		return append(found, scanEnvFile(name, data)...)
 	}
-	for _, document := range secretDocuments(name, data) {
-		found = append(found, s.scanDocument(name, document)...)
+	if isSecretTable(name, data) {
+		return append(found, ClearSecret{Finding: repo.Finding{File: name, Text: "has a column of secrets in clear text"}, Value: string(data)})
+	}
+	if repo.NamesSecretFile(name) && bytes.Contains(data, []byte("\nencrypted:")) {
+		return append(found, scanSecretFile(name, data)...)
+	}
+	secret := s.givenSecrets(name)
+	for _, document := range secretDocuments(name, data, secret...) {
+		found = append(append(found, s.scanDocument(name, document)...), scanGiven(name, document, secret)...)
 	}
 	return found
 }
@@ -90,13 +101,15 @@ func scanEnvFile(name string, data []byte) (found []ClearSecret) {
 // manifestName matches the names of manifests, and of the copies that editors and merges leave, such as db.yaml.orig.
 var manifestName = regexp.MustCompile(`\.(ya?ml|json)(\.(orig|bak|old|save)|~)?$|^Kustomization$`)
 
-// secretDocuments parses a file if it is YAML with a word that secrets are named by. It stops at the first syntax error.
-func secretDocuments(name string, data []byte) (documents []*yaml.Node) {
+// secretDocuments parses a file if it is YAML with a word that secrets are named by, or with one of some more.
+// It stops at the first syntax error.
+func secretDocuments(name string, data []byte, more ...string) (documents []*yaml.Node) {
 	if len(data) > maxUnrenderedBytes || !manifestName.MatchString(path.Base(name)) {
 		return nil
 	}
 	lower := bytes.ToLower(data)
-	if !slices.ContainsFunc([]string{"pass", "secret", "token", "key"}, func(word string) bool { return bytes.Contains(lower, []byte(word)) }) {
+	mentions := func(word string) bool { return bytes.Contains(lower, []byte(strings.ToLower(word))) }
+	if !slices.ContainsFunc(append([]string{"pass", "secret", "token", "key"}, more...), mentions) {
 		return nil
 	}
 	for decoder := yaml.NewDecoder(bytes.NewReader(data)); ; {
@@ -124,6 +137,9 @@ func (s *SecretScanner) scanDocument(name string, document *yaml.Node) (found []
 		object = kind + "/" + cmp.Or(entryAt(metadata, "name").Value, entryAt(metadata, "generateName").Value)
 	}
 	add := func(at *yaml.Node, value, text string) {
+		if strings.Contains(value, "${") && substitute.Uses(value, s.secretVariables()) {
+			return
+		}
 		if value != "" && !notSecret.MatchString(value) && !secrets.IsCipher(value) && !strings.Contains(value, "{{") {
 			// No app may read this file, so a Secret is not left to the rendering.
 			rendered := kind != "Secret" && slices.Contains([]string{".yaml", ".yml", ".json", ""}, path.Ext(name)) && s.holdsValues(name)

@@ -10,7 +10,8 @@ import (
 	"github.com/atollhq/atoll/fleet/render/repo"
 )
 
-const useEncryptedFile = "put the value into an encrypted Secret or values file (`atoll fleet secret encrypt`), and remove the variable"
+const useEncryptedFile = "put the value into an encrypted Secret or values file (`atoll fleet secret encrypt`), and remove the variable; " +
+	"if each site has its own, give the variable `type: secret`, and " + repo.ImportSecrets
 
 // namesSecret reports whether a key or a variable is named like a secret, and not like a reference to one.
 func namesSecret(name string) bool {
@@ -32,7 +33,7 @@ func (w *work) scanVariables() {
 	named := map[*repo.App][]string{}
 	for _, app := range w.fleet.Apps {
 		for _, name := range slices.Sorted(maps.Keys(app.Variables)) {
-			if namesSecret(name) {
+			if namesSecret(name) && !app.Variables[name].Secret {
 				named[app] = append(named[app], name)
 				w.scanDefault(app, name)
 			}

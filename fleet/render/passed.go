@@ -26,7 +26,7 @@ func (w *work) checkOnce(o *objectCheck, class string, values manifest.Values, s
 		o.sum = new(w.sumObject(o.object))
 	}
 	if *o.sum == (checksum{}) {
-		w.checkFilled(o.object, values, nil, s)
+		w.checkFilled(o.object, values, o.guessed, s)
 		return
 	}
 	key, passed := passedCheck{*o.sum, sha256.Sum256([]byte(class))}, w.renderer.progress.passed
@@ -34,7 +34,7 @@ func (w *work) checkOnce(o *objectCheck, class string, values manifest.Values, s
 		return
 	}
 	before := len(w.findings) + w.warned
-	w.checkFilled(o.object, values, nil, s)
+	w.checkFilled(o.object, values, o.guessed, s)
 	if len(w.findings)+w.warned == before {
 		passed.Add(key, nil)
 	}

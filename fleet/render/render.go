@@ -400,6 +400,7 @@ func (w *work) checkObjects(v *variant) {
 		return
 	}
 	w.checkTeam(v)
+	w.checkSecretVariables(v)
 	if len(v.objects) > wire.MaxBundleObjects {
 		w.add(repo.Finding{File: v.app.File, Text: fmt.Sprintf("has %d objects, more than %d", len(v.objects), wire.MaxBundleObjects), Try: "make several apps of it"})
 	}

@@ -135,8 +135,7 @@ func (w *work) resolve(s *place, a *onSite, given map[string]repo.Given, builtin
 			continue
 		}
 		lacking = append(lacking, name)
-		a.refuse("the site has no value for "+name, byPlatform(app.Team,
-			fmt.Sprintf("add `%s:` under variables of the site (%s), or of one of its groups in fleet.yaml", name, s.whereToEdit())))
+		a.refuse("the site has no value for "+name, byPlatform(app.Team, s.howToSet(name, app.Variables[name])))
 	}
 	return lacking
 }
@@ -148,7 +147,9 @@ func (w *work) reportLacking(s *place, lacking map[string][]string) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(lacking)) {
 		try := fmt.Sprintf("add `%s:` under variables of the site or of one of its groups", name)
-		if namesSecret(name) {
+		if slices.ContainsFunc(s.apps, func(a *onSite) bool { return a.v.app.Variables[name].Secret }) {
+			try = repo.ImportSecrets
+		} else if namesSecret(name) {
 			try = useEncryptedFile
 		}
 		apps := lacking[name]
@@ -156,6 +157,16 @@ func (w *work) reportLacking(s *place, lacking map[string][]string) {
 			prose.Pick(len(apps), "app", "apps"), prose.List(apps), prose.Pick(len(apps), "requires", "require"))
 		w.add(repo.Finding{File: s.file, Line: s.line, Key: "variables", Text: text, Try: try})
 	}
+}
+
+func (s *place) howToSet(name string, d repo.Variable) string {
+	switch {
+	case !d.Secret:
+		return fmt.Sprintf("add `%s:` under variables of the site (%s), or of one of its groups in fleet.yaml", name, s.whereToEdit())
+	case s.declared:
+		return repo.ImportSecrets
+	}
+	return "declare the site in the repository, and " + repo.ImportSecrets
 }
 
 // refuse notes why a site cannot run an app. The first reason is enough: whoever removes it is told the next.

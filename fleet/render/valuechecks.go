@@ -49,6 +49,7 @@ type variantCheck struct {
 	holes   holes.Set
 	objects []*objectCheck
 	samples manifest.Values
+	secret  map[string]bool // variables that keep their samples
 	values  manifest.Values // reused for each site
 	passed  map[string]bool // by class
 }
@@ -56,6 +57,7 @@ type variantCheck struct {
 type objectCheck struct {
 	*object
 	holes   holes.Set
+	guessed map[string]bool // variantCheck.secret
 	failed  map[string]bool // by class
 	refused bool
 	warned  int // sites
@@ -68,8 +70,12 @@ func (w *work) variantCheckOf(v *variant) *variantCheck {
 		return c
 	}
 	c = &variantCheck{samples: w.withSamples(v.app, nil), values: manifest.Values{}, passed: map[string]bool{}}
+	c.secret = map[string]bool{}
+	for _, name := range v.app.SecretVariables() {
+		c.secret[name] = true
+	}
 	for _, o := range v.all() {
-		one := &objectCheck{object: o, failed: map[string]bool{}}
+		one := &objectCheck{object: o, guessed: c.secret, failed: map[string]bool{}}
 		if one.holes.Add(o.data, w.kinds) {
 			c.holes.Add(o.data, w.kinds)
 			c.objects = append(c.objects, one)
@@ -86,7 +92,11 @@ func (w *work) checkWithValues(s *place, a *onSite) {
 		return
 	}
 	maps.Copy(c.values, c.samples)
-	maps.Copy(c.values, a.values)
+	for name, value := range a.values {
+		if !c.secret[name] {
+			c.values[name] = value
+		}
+	}
 	class := c.holes.Class(c.values, w.valueChecks.names)
 	if c.passed[class] {
 		return

@@ -70,7 +70,7 @@ func (w *work) withSamples(app *repo.App, given manifest.Values) manifest.Values
 	values := manifest.Values{}
 	for name, d := range w.declared(app) {
 		values[name] = sampleValue(d)
-		if value, ok := given[name]; ok {
+		if value, ok := given[name]; ok && !d.Secret {
 			values[name] = value
 		}
 	}

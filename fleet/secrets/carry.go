@@ -14,8 +14,8 @@ import (
 // that for every site would be most of the hub's work for a release. Each site has the values and the key, and does it
 // for itself. What the site stores is what the hub would have sent, so an older binary can still open it.
 
-// Fingerprint is equal for bundles that decrypt to the same values in the same places. It needs no key, and is empty
-// for a bundle without secrets, which may be nil.
+// Fingerprint is equal for bundles that decrypt to the same values in the same places, given the same variables. It
+// needs no key, and is empty for a bundle without secrets, which may be nil.
 func Fingerprint(b *wire.Bundle) (wire.Digest, error) {
 	if b == nil {
 		return "", nil
@@ -33,6 +33,9 @@ func Fingerprint(b *wire.Bundle) (wire.Digest, error) {
 		for _, l := range leaves(object) {
 			text = fmt.Appendf(text, "%q %q %q\n", l.path, l.aad, l.text)
 		}
+	}
+	for _, name := range b.SecretVariables() {
+		text = fmt.Appendf(text, "variable %s\n", name)
 	}
 	if text == nil {
 		return "", nil

@@ -3,6 +3,7 @@ package secrets
 import (
 	"errors"
 	"fmt"
+	"reflect"
 
 	"filippo.io/age"
 
@@ -52,7 +53,8 @@ func Split(have, want *wire.Desired, identity string) error {
 			continue
 		}
 		if a.Secrets = before[a.Bundle]; len(a.Secrets) > 0 {
-			if _, err := Unseal(a.Secrets, identity, want.Site, a.Bundle); err == nil { // not after a new enrolment
+			// Not after a new enrolment, nor after a secret variable has changed.
+			if had, err := Unseal(a.Secrets, identity, want.Site, a.Bundle); err == nil && reflect.DeepEqual(had, values) {
 				continue
 			}
 		}

@@ -13,13 +13,18 @@ import (
 	"github.com/atollhq/atoll/fleet/api/wire"
 )
 
-// InBundle reads a bundle of which some object is encrypted; nil when none is, as in nearly all.
+// Needed reports whether a site needs secrets for a bundle: some object is encrypted, or some variable is secret.
+func Needed(b *wire.Bundle) bool {
+	return len(b.SecretVariables()) > 0 || slices.ContainsFunc(Documents(b), IsEncrypted)
+}
+
+// InBundle reads a bundle that needs secrets; nil when it needs none, as nearly all.
 func InBundle(data []byte) (*wire.Bundle, error) {
-	if !bytes.Contains(data, []byte(`"`+Field+`":`)) {
+	if !bytes.Contains(data, []byte(`"`+Field+`":`)) && !bytes.Contains(data, []byte(`"secret":true`)) {
 		return nil, nil
 	}
 	b, err := wire.DecodeBundle(data)
-	if err != nil || !slices.ContainsFunc(Documents(b), IsEncrypted) {
+	if err != nil || !Needed(b) {
 		return nil, err
 	}
 	return b, nil

@@ -35,7 +35,7 @@ const (
 
 // Value is one decrypted value. It is a secret: it is never written to disk or to a log.
 type Value struct {
-	Object int      `json:"o"` // index in the bundle
+	Object int      `json:"o"` // index in the bundle; negative for a value from elsewhere
 	Path   []string `json:"p"` // keys, and indexes of lists
 	Value  any      `json:"v"` // string, json.Number or bool
 }

@@ -324,7 +324,7 @@ func (t *site) round(ctx context.Context) error {
 
 // desired returns the document that a welcome speaks of; patched tells that its bundles came with it.
 func (t *site) desired(ctx context.Context, w wire.Welcome) (want *wire.Desired, patched bool, err error) {
-	if t.now != nil && w.Patch != nil { // only this goroutine changes it
+	if w.Patch != nil && t.now != nil { // only the goroutine that gets welcomes changes it
 		if _, want, err := content.ApplyPatch(&t.sim.blobs, t.now, w, t.id.Keys); err == nil {
 			return want, true, nil
 		}

@@ -38,6 +38,8 @@ var labels = []string{
 	"atoll disk unlock v1 code", "atoll disk unlock v1 grant", "atoll team secrets v1 ",
 	// 0.5
 	"atoll app CA 1",
+	// 0.7
+	"atoll site variable 1", "ENC[atoll,1,",
 	// Names of keys and files, which the code that reads a fixture takes from its caller
 	"/atoll/fleet", "/atoll/backups/", "/atoll/rekey", "/atoll/vip", "/atoll/snapshot-key", "/atoll/snapshots/", "identity.json",
 	"devices.json", "staged-images.json", "pod-addresses.json", "site-settings.json", "kubernetes.json", "host-update.json",

@@ -315,7 +315,7 @@ func (a *Activator) facts(bundle wire.Digest) bundleFacts {
 	}
 	guarded, _ := team.Guarded(b.Objects...) // the worker reports bounds that cannot be read
 	a.bundles[bundle] = bundleFacts{
-		b.DependsOn, b.Progress, slices.ContainsFunc(secrets.Documents(b), secrets.IsEncrypted),
+		b.DependsOn, b.Progress, secrets.Needed(b),
 		slices.ContainsFunc(b.Objects, isClusterVersion),
 		b.Team, guarded != nil, len(wire.HooksAt(b.Hooks, wire.PreRollback))+len(wire.HooksAt(b.Hooks, wire.PostRollback)) > 0,
 		team.Grants(guarded),

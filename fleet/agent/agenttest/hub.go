@@ -370,7 +370,11 @@ func (h *Hub) eachSecrets(d *wire.Desired, do func(a *wire.App, doc secrets.Docu
 				doc.Values = append(doc.Values, v)
 			}
 		}
-		if len(doc.Values) == 0 {
+		own, err := h.Secrets.Variables().OpenApp(d.Site, d.Apps[i], b.SecretVariables())
+		if err != nil {
+			return err
+		}
+		if doc.Values = append(doc.Values, own...); len(doc.Values) == 0 {
 			continue
 		}
 		if err := do(&d.Apps[i], doc, known.Seal); err != nil {

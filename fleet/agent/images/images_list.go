@@ -125,15 +125,12 @@ func (s *Sets) chartForImages(ctx context.Context, in *releases.Input, r wantedR
 // fillLeniently fills in variables and secrets as far as they are there. It changes the bundle.
 func fillLeniently(in *releases.Input) *releases.Release {
 	rel := &releases.Release{}
-	values, err := wire.Resolve(in.Bundle.Variables, in.App.Variables)
+	variables, err := in.Variables()
 	if err != nil {
 		return rel
 	}
 	fill := func(index int, o wire.Manifest) wire.Manifest {
-		if !wire.Untouched(o) {
-			filled, _ := wire.Fill(o, values) // what cannot be filled in stays as it is
-			o, _ = filled.(wire.Manifest)
-		}
+		_ = variables.Fill(o) // what cannot be filled in stays as it is
 		if secrets.IsEncrypted(o) && secrets.Put(o, secrets.OfObject(in.Hidden, index)) != nil && o["kind"] == "Secret" {
 			return nil
 		}

@@ -163,7 +163,9 @@ func (in *Input) substitution() substitute.Rules {
 	}
 	rules.Unavailable = slices.DeleteFunc(substitute.Builtin(), func(name string) bool { return in.Bundle.Variables[name].Type != "" })
 	for _, v := range in.Hidden {
-		rules.Verbatim = append(rules.Verbatim, fmt.Sprint(v.Value))
+		if v.Variable() == "" { // a chart never sees a secret variable
+			rules.Verbatim = append(rules.Verbatim, fmt.Sprint(v.Value))
+		}
 	}
 	return rules
 }

@@ -2,7 +2,6 @@ package releases
 
 import (
 	"errors"
-	"slices"
 
 	"filippo.io/age"
 
@@ -18,7 +17,7 @@ type Identity interface {
 
 // SecretsOf opens the secrets of an app. They are in memory alone; on the site's disks they are sealed.
 func SecretsOf(who Identity, a wire.App, b *wire.Bundle) ([]secrets.Value, error) {
-	if !slices.ContainsFunc(secrets.Documents(b), secrets.IsEncrypted) {
+	if !secrets.Needed(b) {
 		return nil, nil
 	}
 	return UnsealSecrets(who, a)

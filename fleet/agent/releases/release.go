@@ -4,7 +4,6 @@ package releases
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -26,7 +25,7 @@ type Input struct {
 	App    wire.App
 	Key    string // App.Key of app
 	Bundle *wire.Bundle
-	// Hidden are the values that no report may quote: the bundle's secrets, and what its chart has generated here.
+	// Hidden are the values that no report may quote: the app's secrets, and what its chart has generated here.
 	Hidden []secrets.Value
 }
 
@@ -86,14 +85,18 @@ func Of(c *cluster.Cluster, in *Input, objects []wire.Manifest, hooks []wire.Hoo
 	if guard != nil {
 		objects = guard
 	}
-	all := wire.Bundle{App: in.Bundle.App, Variables: in.Bundle.Variables, Objects: slices.Clone(objects)}
+	variables, err := in.Variables()
+	if err != nil {
+		return nil, err
+	}
+	all := wire.Bundle{App: in.Bundle.App, Objects: slices.Clone(objects)}
 	if in.Bundle.Chart != nil { // the hub has pinned all other objects
 		all.Images = in.Bundle.Images
 	}
 	for _, h := range hooks {
 		all.Objects = append(all.Objects, h.Object)
 	}
-	filled, err := objectsOf(c, &all, in.App.Variables, hidden)
+	filled, err := objectsOf(c, &all, variables, hidden)
 	if err != nil {
 		return nil, err
 	}
@@ -144,22 +147,11 @@ func Load(ctx context.Context, c *cluster.Cluster, in *Input, l *records.Lifecyc
 }
 
 // objectsOf fills in the variables of a bundle and returns its objects as they are applied.
-func objectsOf(c *cluster.Cluster, b *wire.Bundle, given map[string]any, hidden []secrets.Value) ([]*unstructured.Unstructured, error) {
-	values, err := wire.Resolve(b.Variables, given)
-	if err != nil {
-		return nil, err
-	}
+func objectsOf(c *cluster.Cluster, b *wire.Bundle, variables Variables, hidden []secrets.Value) ([]*unstructured.Unstructured, error) {
 	out := make([]*unstructured.Unstructured, 0, len(b.Objects))
-	for i, raw := range b.Objects {
-		var tree any = raw
-		if !wire.Untouched(tree) {
-			if tree, err = wire.Fill(tree, values); err != nil {
-				return nil, err
-			}
-		}
-		content, ok := tree.(map[string]any)
-		if !ok {
-			return nil, errors.New("an object of the bundle is none")
+	for i, content := range b.Objects {
+		if err := variables.Fill(content); err != nil {
+			return nil, err
 		}
 		if secrets.IsEncrypted(content) {
 			// After variables were filled in: a password may look like one.

@@ -39,7 +39,7 @@ type HubRekey struct {
 
 // Pending is something that still needs the hub's old keys.
 type Pending struct {
-	Kind   string `json:"kind"` // site, region, token, machine or app
+	Kind   string `json:"kind"` // site, region, token, machine, app or file
 	Name   string `json:"name"`
 	Why    string `json:"why"`
 	Remedy string `json:"remedy"`

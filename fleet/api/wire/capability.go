@@ -48,6 +48,8 @@ const (
 	CapabilityMigration = 15
 	// CapabilityClosedLAN adds routeToPodsFrom to SiteSettings, and keeps a team's pods from the LAN.
 	CapabilityClosedLAN = CapabilityMigration
+	// CapabilitySecretVariables adds Variable.Secret. A site without it would fill in the ciphertext.
+	CapabilitySecretVariables = CapabilityMigration
 
 	// Capability is the level of this binary.
 	Capability = CapabilityMigration

@@ -26,6 +26,19 @@ type Variable struct {
 	Type     string `json:"type"`
 	Default  any    `json:"default,omitempty"`
 	Required bool   `json:"required,omitempty"`
+	// Secret marks a string whose value in App.Variables is ciphertext. The site finds the value itself in App.Secrets.
+	Secret bool `json:"secret,omitempty"`
+}
+
+// SecretVariables returns the names of the bundle's secret variables, sorted.
+func (b *Bundle) SecretVariables() (names []string) {
+	for name, v := range b.Variables {
+		if v.Secret {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // VariableError is about one variable.

@@ -214,7 +214,7 @@ type App struct {
 	Bundle    Digest         `json:"bundle"`
 	Size      int64          `json:"size"`
 	Variables map[string]any `json:"variables,omitempty"` // string, bool or json.Number
-	// Secrets are the values that are encrypted in the bundle, sealed to the key of the site (package secrets).
+	// Secrets are the values that are encrypted in the bundle or in Variables, sealed to the key of the site (package secrets).
 	Secrets []byte `json:"secrets,omitempty"`
 	// Unfit is why this site cannot run the app as it is wanted, such as a variable without a value, with the remedy. The site keeps what it has of the
 	// app, and reports this.

@@ -112,7 +112,7 @@ func (c *Cluster) planObject(ctx context.Context, app hubapi.AdoptedApp, object 
 		case marked(takeover.AnnotationDrift, "ignore", wanted, live):
 			step.exists, step.Action, step.Notes = false, Skip, []string{"has " + takeover.AnnotationDrift + ": ignore"}
 			return nil
-		case secrets.IsEncrypted(object):
+		case secrets.IsEncrypted(object), secrets.HoldsVariable(object):
 			step.Notes = append(step.Notes, "encrypted, so not compared: pods that read it restart if a value differs")
 			return nil
 		}

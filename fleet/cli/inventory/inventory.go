@@ -1,6 +1,6 @@
 // Package inventory reads the CSV file that lists a fleet's machines and sites.
 //
-// One file can serve `atoll fleet enroll` and `atoll fleet site import`: each reads its own columns. All problems of a
+// One file can serve `atoll fleet enroll`, `site import` and `secret import`: each reads its own columns. All problems of a
 // file are reported at once. A misplaced delimiter can move a password into any column, so a problem names the line and
 // the column, and never quotes a value that failed its check.
 package inventory
@@ -34,12 +34,13 @@ const (
 	colTimeZone = "timezone"
 	colLabel    = "label"
 	colVariable = "variable"
+	colSecret   = "secret"
 )
 
 var (
 	plainColumns = []string{colSite, colHost, colPort, colUser, colPassword, colIdentity, colHostKey, colNode, colRole, colVia, colArgs, colTimeZone}
 	synonyms     = map[string]string{"ip": colHost, "ipaddress": colHost, "username": colUser, "nodename": colNode, "identityfile": colIdentity}
-	keyedColumn  = regexp.MustCompile(`\A(?i)(label|variable|var)s?\s*[:.]\s*(.*)\z`)
+	keyedColumn  = regexp.MustCompile(`\A(?i)(label|variable|var|secret)s?\s*[:.]\s*(.*)\z`)
 )
 
 // Problem is one thing that is wrong with a file.
@@ -63,7 +64,7 @@ type column struct {
 	index int
 	title string
 	kind  string // one of the col constants
-	key   string // of a label or variable
+	key   string // of a label, variable or secret
 }
 
 // Read reads a file. encoding is as in sheet.Options.
@@ -108,6 +109,8 @@ func (f *File) readHeader() {
 			c.kind, c.key = colVariable, m[2]
 			if strings.EqualFold(m[1], colLabel) {
 				c.kind, c.key = colLabel, f.labelKey(c.key)
+			} else if strings.EqualFold(m[1], colSecret) {
+				c.kind = colSecret
 			}
 		} else if !slices.Contains(plainColumns, c.kind) {
 			// Short names are near too many words: "note" is no misspelling of "node".
@@ -127,7 +130,7 @@ func (f *File) readHeader() {
 		f.columns = append(f.columns, c)
 	}
 	if len(ignored) > 0 {
-		f.Notes = append(f.Notes, "unknown columns are ignored: "+strings.Join(ignored, ", ")+" (the address is host, the node's name is node, and labels and variables are label:KEY and variable:NAME)")
+		f.Notes = append(f.Notes, "unknown columns are ignored: "+strings.Join(ignored, ", ")+" (the address is host, the node's name is node, and the others are label:KEY, variable:NAME and secret:NAME)")
 	}
 }
 

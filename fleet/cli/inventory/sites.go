@@ -29,14 +29,29 @@ type Cell struct {
 
 // Sites returns the sites in the order of their first rows. A site may have several rows, one per machine: a value
 // needs to stand in only one of them, and they must not contradict each other.
-func (f *File) Sites() ([]Site, []Problem) {
+func (f *File) Sites() ([]Site, []Problem) { return f.sites(colLabel, colVariable, colTimeZone) }
+
+// SiteSecrets is Sites with the columns of secrets as the only variables.
+func (f *File) SiteSecrets() ([]Site, []Problem) {
+	sites, problems := f.sites(colSecret)
+	if f.column(colSecret).index < 0 {
+		problems = append(problems, Problem{Line: f.table.HeaderLine, Text: "the header has no column of secrets", Try: "name it like secret:terminalKey"})
+	}
+	return sites, byLine(problems)
+}
+
+// sites reads the columns of some kinds.
+func (f *File) sites(kinds ...string) ([]Site, []Problem) {
 	problems := slices.Clone(f.problems)
 	columns := slices.DeleteFunc(slices.Clone(f.columns), func(c column) bool {
+		if !slices.Contains(kinds, c.kind) {
+			return true
+		}
 		if c.kind == colLabel && len(validation.IsQualifiedName(c.key)) > 0 {
 			problems = append(problems, Problem{f.table.HeaderLine, c.title, "does not name a valid label", "write it like label:region"})
 			return true
 		}
-		return c.kind != colLabel && c.kind != colVariable && c.kind != colTimeZone
+		return false
 	})
 	type place struct{ site, column int }
 	var sites []Site

@@ -87,9 +87,9 @@ func patches() schema {
 
 func variable() schema {
 	return object("A variable.", properties{
-		"type":        oneOf("Type of the value.", wire.TypeString, wire.TypeInt, wire.TypeBool),
+		"type":        oneOf("Type of the value. A secret is an encrypted string for each site.", wire.TypeString, wire.TypeInt, wire.TypeBool, repo.TypeSecret),
 		"default":     scalar("Value for sites that set none."),
-		"required":    boolean("Every site that gets the app must set a value."),
+		"required":    boolean("Every site that gets the app must set a value. A secret is required by default."),
 		"description": text("What the variable means."),
 		"oneOf":       list("The allowed values.", scalar("")),
 		"pattern":     text("Regular expression (RE2) that a string must match."),

@@ -8,7 +8,7 @@ import (
 )
 
 func schemas() map[string]schema {
-	return map[string]schema{"fleet": fleetSchema(), "app": appSchema(), "site": siteSchema()}
+	return map[string]schema{"fleet": fleetSchema(), "app": appSchema(), "site": siteSchema(), "encrypted": encryptedSchema()}
 }
 
 func fleetSchema() schema {
@@ -69,6 +69,13 @@ func siteSchema() schema {
 			"mayBeAwayFor":   duration("How long the site may be offline before it counts as lost. The default is 24h."),
 		}),
 	}, "site"))
+}
+
+func encryptedSchema() schema {
+	return object("The values of one secret variable, as `atoll fleet secret import` writes them.", properties{
+		"variable":  text("Name of the variable. APP.NAME sets it for one app only."),
+		"encrypted": mapOf("Each site's value.", matching("", `^ENC\[atoll,`)),
+	}, "variable")
 }
 
 func selector() schema {

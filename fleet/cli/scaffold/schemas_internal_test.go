@@ -80,7 +80,7 @@ func TestSchemasMatchTheLoader(t *testing.T) {
 			walk(p.child("x"), value)
 		}
 	}
-	for kind, file := range map[string]string{"fleet": "fleet.yaml", "app": "apps/a/app.yaml", "site": "sites/a.yaml"} {
+	for kind, file := range map[string]string{"fleet": "fleet.yaml", "app": "apps/a/app.yaml", "site": "sites/a.yaml", "encrypted": "sites/a.enc.yaml"} {
 		walk(place{file: file, document: func(v any) any { return v }}, schemas()[kind])
 	}
 }

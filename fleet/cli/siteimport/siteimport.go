@@ -1,4 +1,5 @@
-// Package siteimport turns the sites of a CSV file into a site file of a fleet repository.
+// Package siteimport turns the sites of a CSV file into a site file of a fleet repository, and their secrets into
+// files of encrypted values.
 //
 // The site file is replaced whole by each import, so the package refuses to replace one that a person wrote. A cell has
 // no type, and a variable gets the one that its app declares: 0421 stays text, and 4 becomes a number only if the app

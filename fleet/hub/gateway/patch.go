@@ -44,7 +44,7 @@ func (g *Gateway) sealChanged(ctx context.Context, d *wire.Desired, reported []w
 		if err != nil {
 			return false, err
 		}
-		if len(now.values) == 0 {
+		if now.none() {
 			continue
 		}
 		if old, err := g.vault.secretsOf(before); err == nil && old.fingerprint == now.fingerprint {
@@ -58,7 +58,11 @@ func (g *Gateway) sealChanged(ctx context.Context, d *wire.Desired, reported []w
 			}
 			recipient = site.Seal
 		}
-		a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: now.values}, recipient)
+		values, err := g.vault.valuesFor(d.Site, *a)
+		if err != nil {
+			return false, err
+		}
+		a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: values}, recipient)
 		if err != nil {
 			return false, err
 		}

@@ -38,9 +38,9 @@ func (g *Gateway) SealOrders(o *wire.Orders) (wire.Envelope, error) {
 func (g *Gateway) SealGuest(d *wire.Desired, recipient string) (wire.Envelope, error) {
 	for i := range d.Apps {
 		a := &d.Apps[i]
-		found, err := g.vault.secretsOf(a.Bundle)
-		if err == nil && len(found.values) > 0 {
-			a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: found.values}, recipient)
+		values, err := g.vault.valuesFor(d.Site, *a)
+		if err == nil && len(values) > 0 {
+			a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: values}, recipient)
 		}
 		if err != nil {
 			return wire.Envelope{}, fmt.Errorf("the secrets of app %s: %w", a.Name, err)

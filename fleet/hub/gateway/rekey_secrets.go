@@ -60,6 +60,9 @@ func (g *Gateway) secretNames(app string, digest wire.Digest) (lines []string) {
 	} else if bundle == nil {
 		return nil
 	}
+	for _, name := range bundle.SecretVariables() {
+		lines = append(lines, fmt.Sprintf("app %s: variable %s", app, name))
+	}
 	for _, document := range secrets.Documents(bundle) {
 		if !secrets.IsEncrypted(document) {
 			continue

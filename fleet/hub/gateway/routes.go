@@ -115,6 +115,12 @@ func (g *Gateway) KeyRoutes() []route.Route {
 		Scope:   route.NeedsRole,
 		Handler: route.JSON(g.recipient),
 	}, {
+		Pattern: "POST " + hubapi.SecretVariablesPath, Name: "encryptSecretVariables",
+		Summary: "Encrypt the secret variables of sites for the repository",
+		Caller:  route.User("", g.cfg.Gate.Authenticate).And("the right to push to the fleet's repository", g.mayPush),
+		Scope:   route.Refused, Leader: true,
+		Request: hubapi.SecretVariables{}, Handler: route.JSON(g.serveSecretVariables),
+	}, {
 		Pattern: "GET /v1/sites/{site}/rekey", Name: "getSiteRekey",
 		Summary: "Show the progress of a site's rekey",
 		Caller:  route.AtSite("get", access.View), Scope: route.PerSite, Region: route.Relay,

@@ -17,10 +17,11 @@ import (
 	"github.com/atollhq/atoll/fleet/secrets"
 )
 
-// vault decrypts the secrets in bundles. Plain text stays in memory.
+// vault decrypts the secrets in bundles and variables. Plain text stays in memory.
 type vault struct {
-	keys *secrets.Keyring
-	read func(wire.Digest) ([]byte, error)
+	keys      *secrets.Keyring
+	variables *secrets.VariableOpener
+	read      func(wire.Digest) ([]byte, error)
 
 	mu    sync.Mutex
 	known map[wire.Digest]bundleSecrets
@@ -29,13 +30,16 @@ type vault struct {
 // bundleSecrets is zero for a bundle without secrets.
 type bundleSecrets struct {
 	values      []secrets.Value
+	variables   []string    // the secret ones
 	fingerprint wire.Digest // see secrets.Fingerprint
 }
+
+func (s bundleSecrets) none() bool { return len(s.values)+len(s.variables) == 0 }
 
 const maxCachedBundles = 4096
 
 func newVault(keys *secrets.Keyring, read func(wire.Digest) ([]byte, error)) *vault {
-	return &vault{keys: keys, read: read, known: map[wire.Digest]bundleSecrets{}}
+	return &vault{keys: keys, variables: keys.Variables(), read: read, known: map[wire.Digest]bundleSecrets{}}
 }
 
 // errTransient marks a failure that a retry may fix.
@@ -62,6 +66,19 @@ func (v *vault) secretsOf(digest wire.Digest) (bundleSecrets, error) {
 	return found, nil
 }
 
+// valuesFor returns all that a site gets for an app: the secrets of the bundle, and its own. Errors: errTransient.
+func (v *vault) valuesFor(site string, a wire.App) ([]secrets.Value, error) {
+	found, err := v.secretsOf(a.Bundle)
+	if err != nil || len(found.variables) == 0 {
+		return found.values, err
+	}
+	own, err := v.variables.OpenApp(site, a, found.variables)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(found.values, own), nil
+}
+
 func (v *vault) open(digest wire.Digest) (bundleSecrets, error) {
 	data, err := v.read(digest)
 	if err != nil {
@@ -74,7 +91,7 @@ func (v *vault) open(digest wire.Digest) (bundleSecrets, error) {
 	if err != nil || b == nil {
 		return bundleSecrets{}, err
 	}
-	var found bundleSecrets
+	found := bundleSecrets{variables: b.SecretVariables()}
 	keys := v.keys.ForTeam(b.Team)
 	for i, o := range secrets.Documents(b) {
 		if !secrets.IsEncrypted(o) {
@@ -95,14 +112,14 @@ func (v *vault) open(digest wire.Digest) (bundleSecrets, error) {
 
 // sealSecrets adds each app's secrets to the desired state, encrypted for that site. An app whose secrets cannot be
 // decrypted goes without them and reports that; the site's other apps are unaffected. Sealed secrets are stored and
-// used again for as long as the bundle and the site's key stay the same.
+// used again for as long as the bundle, its secret variables and the site's key stay the same.
 func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.Desired, w *workspace) error {
 	recipient := ""
 	var unused map[sites.SealedKey][]byte
 	changes := map[sites.SealedKey][]byte{}
 	for i := range d.Apps {
 		a := &d.Apps[i]
-		found, err := g.vault.secretsOf(a.Bundle)
+		values, err := g.vault.valuesFor(d.Site, *a)
 		if errors.Is(err, errTransient) {
 			return fmt.Errorf("app %s: %w", a.Name, err) // the site retries within minutes
 		}
@@ -110,7 +127,7 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 			g.cfg.Log.Error("the secrets of an app cannot be opened", "app", a.Name, "site", d.Site, "err", err)
 			continue
 		}
-		if len(found.values) == 0 {
+		if len(values) == 0 {
 			continue
 		}
 		if unused == nil {
@@ -120,14 +137,14 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 			unused = w.sealed.Stored
 		}
 		// The row is named after the app, so that a release overwrites it in place. Its value begins with what it is for.
-		key, sealedFor := fingerprint("app", a.Name), fingerprint(recipient, string(a.Bundle))
+		key, sealedFor := fingerprint("app", a.Name), fingerprint(recipient, ciphertextsOf(*a, values))
 		stored, current := bytes.CutPrefix(unused[key], sealedFor[:])
 		delete(unused, key)
 		if current {
 			a.Secrets = stored
 			continue
 		}
-		if a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: found.values}, recipient); err != nil {
+		if a.Secrets, err = secrets.Seal(secrets.Document{Site: d.Site, Bundle: a.Bundle, Values: values}, recipient); err != nil {
 			g.cfg.Log.Error("the secrets of an app cannot be sealed", "app", a.Name, "site", d.Site, "err", err)
 			continue
 		}
@@ -138,6 +155,17 @@ func (g *Gateway) sealSecrets(ctx context.Context, state sites.State, d *wire.De
 	}
 	w.changes = changes
 	return nil
+}
+
+// ciphertextsOf is equal for two assignments of an app whose values are equal, and reveals none of them.
+func ciphertextsOf(a wire.App, values []secrets.Value) string {
+	text := string(a.Bundle)
+	for _, v := range values {
+		if name := v.Variable(); name != "" {
+			text += fmt.Sprint("\n", a.Variables[name])
+		}
+	}
+	return text
 }
 
 // readSealed reads a site's stored secrets into the workspace, and returns the site's public key for secrets.

@@ -13,12 +13,12 @@ import (
 func (g *Gateway) sealJoined(ctx context.Context, state sites.State, d *wire.Desired, in *workspace) (wire.Envelope, error) {
 	joined := secrets.Joined{Site: d.Site, Bundles: map[wire.Digest][]secrets.Value{}}
 	for _, a := range d.Apps {
-		found, err := g.vault.secretsOf(a.Bundle)
+		values, err := g.vault.valuesFor(d.Site, a)
 		if err != nil {
 			return g.seal(ctx, state, d, in)
 		}
-		if len(found.values) > 0 {
-			joined.Bundles[a.Bundle] = found.values
+		if len(values) > 0 {
+			joined.Bundles[a.Bundle] = values
 		}
 	}
 	if len(joined.Bundles) > 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/rollout/assignment"
 	"github.com/atollhq/atoll/fleet/hub/sites"
 	"github.com/atollhq/atoll/fleet/link/enrol"
+	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/prose"
 )
@@ -37,6 +38,8 @@ type Fleet struct {
 	// Newest returns the newest release, or nil.
 	Newest func(context.Context) (*api.Release, error)
 	Bundle func(wire.Digest) ([]byte, error)
+	// Variables returns the secret variables of the newest release that some keys cannot decrypt. It may be nil.
+	Variables func(context.Context, *secrets.Keyring) (repo.Findings, error)
 }
 
 // pending lists the sites that lack the keys of the plan's phase. After a forced finish, those are left behind.
@@ -68,7 +71,21 @@ func (f Fleet) pending(ctx context.Context, p *Plan, newRing *secrets.Keyring, n
 		}
 	})
 	apps, secretErr := f.pendingSecrets(ctx, newRing)
-	return append(all, apps...), errors.Join(regionErr, tokenErr, waitingErr, secretErr)
+	files, variableErr := f.pendingVariables(ctx, newRing)
+	return slices.Concat(all, apps, files), errors.Join(regionErr, tokenErr, waitingErr, secretErr, variableErr)
+}
+
+// pendingVariables lists the files of secret variables for which the next push would be refused.
+func (f Fleet) pendingVariables(ctx context.Context, newRing *secrets.Keyring) (all []hubapi.Pending, err error) {
+	if f.Variables == nil {
+		return nil, nil
+	}
+	findings, err := f.Variables(ctx, newRing)
+	for _, finding := range findings {
+		all = append(all, hubapi.Pending{Kind: "file", Name: finding.File, Why: "has values that the new key cannot decrypt",
+			Remedy: "set new values with `atoll fleet secret import`, or keep them with `atoll fleet secret reencrypt`; then push"})
+	}
+	return slices.Compact(all), err
 }
 
 // pendingSite returns why a site needs the old keys, or nothing.

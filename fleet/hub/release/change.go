@@ -135,6 +135,11 @@ func sourceOf(team string) string {
 // render checks the change with own, and renders it for the whole fleet.
 func (p *Publisher) render(ctx context.Context, c *change, fleet *repo.Fleet, own render.Renderer, targets []render.Site, previous render.Index) (*render.Result, repo.Findings) {
 	own.Commit = c.commitOf
+	if c.team == "" && own.Secrets != nil {
+		if findings := checkSecretVariables(fleet, p.variables); len(findings) > 0 {
+			return nil, findings
+		}
+	}
 	if len(fleet.Teams) == 0 {
 		return own.Render(ctx, fleet, targets, previous)
 	}

@@ -87,6 +87,7 @@ type Config struct {
 // Publisher makes releases. It implements source.Releaser.
 type Publisher struct {
 	cfg        Config
+	variables  *secrets.VariableOpener // of cfg.Keys
 	wakes      chan struct{}
 	recounts   chan struct{} // of cohorts
 	retention  int           // how many of the newest releases stay in any case; 0 means all
@@ -114,7 +115,10 @@ type Publisher struct {
 
 // NewPublisher returns a publisher.
 func NewPublisher(cfg Config) *Publisher {
-	return &Publisher{cfg: cfg, wakes: make(chan struct{}, 1), recounts: make(chan struct{}, 1), changed: map[string]bool{}, failed: map[string]failedHead{}}
+	return &Publisher{
+		cfg: cfg, variables: cfg.Keys.Variables(), wakes: make(chan struct{}, 1), recounts: make(chan struct{}, 1),
+		changed: map[string]bool{}, failed: map[string]failedHead{},
+	}
 }
 
 // SitesChanged asks for sites to be rendered again; no name means all.

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/git"
@@ -108,6 +109,7 @@ type history struct {
 	rendered bool
 
 	head        *git.Arrival
+	variables   func() []string // the secret ones of head
 	headAllows  render.ClearTextAllowances
 	headSecrets map[string][]render.ClearSecret // by file, as far as they were needed
 	files       map[string][]string             // where later commits have each value, which follows a file that is renamed
@@ -120,8 +122,14 @@ var errEnough = errors.New("enough secrets to refuse the push")
 func (h *history) add(commit *git.Arrival) error {
 	if h.head == nil {
 		h.head, h.headSecrets = commit, map[string][]render.ClearSecret{}
+		h.variables = sync.OnceValue(func() []string {
+			if files := h.filesOf(commit); files != nil {
+				return render.ReadSecretVariables(files)
+			}
+			return nil
+		})
 	}
-	scanner := render.NewSecretScanner(commit.ReadFile)
+	scanner := h.scannerOf(commit)
 	var found []render.ClearSecret
 	for _, name := range commit.Changed {
 		data, err := commit.ReadFile(name)
@@ -168,7 +176,7 @@ func (h *history) excusedByHead(secret render.ClearSecret) bool {
 	for _, name := range h.files[secret.Value] {
 		if _, known := h.headSecrets[name]; !known {
 			data, _ := h.head.ReadFile(name) // a file that is gone holds nothing
-			h.headSecrets[name] = render.NewSecretScanner(h.head.ReadFile).Scan(name, data)
+			h.headSecrets[name] = h.scannerOf(h.head).Scan(name, data)
 		}
 		for _, kept := range h.headSecrets[name] {
 			if kept.Value != secret.Value {
@@ -183,13 +191,27 @@ func (h *history) excusedByHead(secret render.ClearSecret) bool {
 	return h.headAllows.Allow(secret)
 }
 
+func (h *history) scannerOf(commit *git.Arrival) *render.SecretScanner {
+	scanner := render.NewSecretScanner(commit.ReadFile)
+	scanner.SecretVariables = h.variables
+	return scanner
+}
+
 func (h *history) allowancesOf(commit *git.Arrival) render.ClearTextAllowances {
+	if files := h.filesOf(commit); files != nil {
+		return render.ReadClearTextAllowances(files)
+	}
+	return render.ClearTextAllowances{}
+}
+
+// filesOf returns nil for a tag of a file, and for a commit without the directory.
+func (h *history) filesOf(commit *git.Arrival) fs.FS {
 	files, err := h.tree(commit.Hash)
 	if err == nil {
 		files, err = Within(files, h.dir)
 	}
-	if err != nil { // a tag of a file, or a commit without the directory
-		return render.ClearTextAllowances{}
+	if err != nil {
+		return nil
 	}
-	return render.ReadClearTextAllowances(files)
+	return files
 }

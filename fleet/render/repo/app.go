@@ -105,6 +105,9 @@ type Variable struct {
 
 // Check says what is wrong with a value, or "".
 func (v Variable) Check(x any) (text, try string) {
+	if text, try = v.checkSecrecy(x); text != "" {
+		return text, try
+	}
 	x, err := wire.Typed(v.Type, x)
 	if err != nil {
 		return err.Error(), "write a value of type " + v.Type
@@ -408,12 +411,15 @@ func readVariable(a *App, name string, v value) {
 	if ok {
 		x.Type = f.text()
 	}
+	if x.Type == TypeSecret {
+		readSecretVariable(&x, fields)
+	}
 	if !slices.Contains([]string{wire.TypeString, wire.TypeInt, wire.TypeBool}, x.Type) {
 		at := v
 		if ok {
 			at = f
 		}
-		at.finding(fmt.Sprintf("%q is no type", x.Type), "use string, int or bool")
+		at.finding(fmt.Sprintf("%q is no type", x.Type), "use string, int, bool or secret")
 		return
 	}
 	if f, ok := fields["required"]; ok {

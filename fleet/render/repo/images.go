@@ -54,7 +54,10 @@ func checkListedImage(a *App, text string) error {
 		return CheckImageReference(text)
 	}
 	values := map[string]any{VariableSite: "", VariableTimeZone: ""}
-	for name := range a.Variables {
+	for name, v := range a.Variables {
+		if v.Secret && strings.Contains(text, "${"+name+"}") {
+			return fmt.Errorf("${%s} is a secret, and may stand only under stringData of a Secret", name)
+		}
 		values[name] = ""
 	}
 	if _, err := wire.Fill(text, values); err != nil {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/pkg/config"
 )
 
@@ -151,6 +152,7 @@ func (l *loader) readAll(others []string) *loader {
 	}
 	l.refuseStrays(strays)
 	l.checkTogether()
+	l.addSecrets()
 	return l
 }
 
@@ -162,7 +164,8 @@ type loader struct {
 	appFiles []string
 	findings Findings
 
-	siteCache *SiteCache // may be nil
+	siteCache   *SiteCache // may be nil
+	secretFiles []*SecretFile
 
 	// Both are set for a team's repository.
 	platform *Fleet
@@ -396,6 +399,10 @@ func readGiven(v value) map[string]Given {
 			return
 		}
 		x := f.any()
+		if secrets.IsEncryptedVariable(x) {
+			f.finding("is an encrypted value, which belongs to one site and stands in a file of its own", "remove it, and %s", ImportSecrets)
+			return
+		}
 		switch x.(type) {
 		case string, int64, bool:
 			out[name] = Given{Value: x, File: f.file, Line: f.node.Line, Key: f.key}
@@ -456,6 +463,9 @@ func (l *loader) checkTogether() {
 	}
 	for _, s := range f.Sites {
 		l.checkGiven(s.Variables, apps, declared)
+	}
+	for _, file := range l.secretFiles {
+		l.checkGiven(map[string]Given{file.Variable: file.at}, apps, declared)
 	}
 }
 

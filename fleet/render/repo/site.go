@@ -49,7 +49,11 @@ func (l *loader) parseSites(name string, data []byte) {
 	if len(bytes.TrimSpace(data)) == 0 {
 		l.fleet.Warnings = append(l.fleet.Warnings, Finding{File: name, Text: "is empty, and declares no site", Try: "restore its content, or delete it"})
 	}
-	for _, d := range withContent(docs) {
+	if docs = withContent(docs); NamesSecretFile(name) && len(docs) == 1 && !hasKey(docs[0].Root, "site") {
+		l.readSecretFile(value{file: name, node: docs[0].Root, out: &l.findings})
+		return
+	}
+	for _, d := range docs {
 		if len(l.fleet.Sites) == MaxSites {
 			l.add(name, d.Root.Line, "", fmt.Sprintf("more than %d sites", MaxSites), "")
 			return
@@ -178,10 +182,14 @@ func (f *Fleet) GroupValues(app string) string {
 
 // Site returns a site that the repository declares, or nil.
 func (f *Fleet) Site(name string) *Site {
-	if i, ok := slices.BinarySearchFunc(f.Sites, name, func(s *Site, name string) int { return strings.Compare(s.Name, name) }); ok {
+	if i, ok := f.siteIndex(name); ok {
 		return f.Sites[i]
 	}
 	return nil
+}
+
+func (f *Fleet) siteIndex(name string) (int, bool) {
+	return slices.BinarySearchFunc(f.Sites, name, func(s *Site, name string) int { return strings.Compare(s.Name, name) })
 }
 
 // group returns a group by name, or nil.

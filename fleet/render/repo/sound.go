@@ -29,8 +29,9 @@ func (l *loader) sound() *Fleet {
 		broken[f.File] = true
 	}
 	f := l.fleet
-	// Sites take values from the groups of fleet.yaml.
-	f.Sites = slices.DeleteFunc(f.Sites, func(s *Site) bool { return broken[s.File] || broken[l.layout.fleetFile] })
+	// Sites take values from the groups of fleet.yaml, and from the files of secrets.
+	valuesLost := broken[l.layout.fleetFile] || slices.ContainsFunc(l.findings, func(f Finding) bool { return NamesSecretFile(f.File) })
+	f.Sites = slices.DeleteFunc(f.Sites, func(s *Site) bool { return broken[s.File] || valuesLost })
 	f.Apps = slices.DeleteFunc(f.Apps, func(a *App) bool { // its own app.yaml, or one that is nested in it
 		return slices.ContainsFunc(l.appFiles, func(file string) bool { return broken[file] && (a.Dir == "." || strings.HasPrefix(file, a.Dir+"/")) })
 	})

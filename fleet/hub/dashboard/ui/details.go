@@ -16,6 +16,7 @@ import (
 	"github.com/atollhq/atoll/fleet/hub/access/teamview"
 	"github.com/atollhq/atoll/fleet/hub/dashboard"
 	"github.com/atollhq/atoll/fleet/hub/sites"
+	"github.com/atollhq/atoll/fleet/secrets"
 )
 
 // Images names the container images behind bundles.
@@ -186,7 +187,9 @@ func gibibytes(bytes int64) string { return fmt.Sprintf("%.1f GiB", float64(byte
 func variablesOf(o *api.Site) map[string]any {
 	out := make(map[string]any, len(o.Spec.Variables))
 	for name, v := range o.Spec.Variables {
-		out[name] = v.Any()
+		if out[name] = v.Any(); secrets.IsEncryptedVariable(out[name]) {
+			out[name] = "(secret)"
+		}
 	}
 	return out
 }

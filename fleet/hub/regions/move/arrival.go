@@ -131,7 +131,7 @@ func (s *Service) compare(ctx context.Context, site *api.Site, q hubapi.NewArriv
 	for i, a := range offered {
 		bundle, err := wire.DecodeBundle(bundles[a.Bundle])
 		if err == nil {
-			err = s.cfg.Deliverable(ctx, bundle)
+			err = s.cfg.Deliverable(ctx, site.Name, assigned[i], bundle)
 		}
 		if err != nil {
 			offered[i].Problem = wire.OneLine(err.Error())

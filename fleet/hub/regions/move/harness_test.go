@@ -100,7 +100,7 @@ func newHub(t *testing.T) *hub {
 	service, store := h.gateway.Identities()
 	moves := move.New(move.Config{
 		URL: h.url, Roots: h.roots, Sites: h.rows, Enrol: service, Identities: store, SigningKey: keys.Current, Channel: h.gateway.Channel(),
-		Backups: backups, Releases: h, ReadBundle: h.blobs.Read, Deliverable: func(context.Context, *wire.Bundle) error { return nil },
+		Backups: backups, Releases: h, ReadBundle: h.blobs.Read, Deliverable: func(context.Context, string, wire.App, *wire.Bundle) error { return nil },
 		Audit: h.audit, Log: quiet,
 	})
 	everybody := func(*http.Request, user.Info) error { return nil }

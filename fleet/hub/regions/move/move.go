@@ -51,8 +51,8 @@ type Config struct {
 	Backups    *sitebackups.Store
 	Releases   Releases
 	ReadBundle func(wire.Digest) ([]byte, error)
-	// Deliverable returns why the hub cannot open a bundle's secrets or serve its images.
-	Deliverable func(context.Context, *wire.Bundle) error
+	// Deliverable returns why the hub cannot open an app's secrets or serve its images.
+	Deliverable func(ctx context.Context, site string, a wire.App, b *wire.Bundle) error
 	Audit       func(event, user string, facts ...any)
 	Log         *slog.Logger
 }

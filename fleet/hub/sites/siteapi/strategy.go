@@ -1,6 +1,7 @@
 package siteapi
 
 import (
+	"reflect"
 	"strings"
 	"time"
 	_ "time/tzdata" // a container without files knows time zones too
@@ -34,12 +35,15 @@ func (strategy) validate(site, old *api.Site) error {
 			problems = append(problems, field.Invalid(spec.Child("timeZone"), zone, "not a time zone; write it like America/Chicago"))
 		}
 	}
-	variables := spec.Child("variables")
-	if len(site.Spec.Variables) > mostVariables {
-		problems = append(problems, field.TooMany(variables, len(site.Spec.Variables), mostVariables))
+	variables, given := spec.Child("variables"), site.Spec.Variables
+	if old != nil && reflect.DeepEqual(given, old.Spec.Variables) {
+		given = nil // a repository may declare more, such as long secrets, and the site must still take a pin
+	}
+	if len(given) > mostVariables {
+		problems = append(problems, field.TooMany(variables, len(given), mostVariables))
 	}
 	size := 0
-	for name, value := range site.Spec.Variables {
+	for name, value := range given {
 		at := variables.Key(name)
 		size += len(name) + len(value.JSON)
 		if !wire.ValidVariable(name) {
