@@ -24,3 +24,13 @@ func TestGeneratorFilesOfARelease(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredVariable(t *testing.T) {
+	f := releasedtest.Open(t, "108b1e5f/hub/variable")
+	for _, key := range []string{"hub.key", "region.key"} {
+		opener := checktest.Must(secrets.ParseKeyring(f.Read(key))).Variables()
+		if got, err := opener.Open("oslo", "pos.terminalKey", string(f.Read("value.txt"))); got != "hunter2\n${é}" {
+			t.Errorf("%s opens %q: %v", key, got, err)
+		}
+	}
+}
