@@ -22,7 +22,7 @@ type Grant struct {
 
 // GrantSpec says who may what where.
 // +kubebuilder:validation:XValidation:rule="!has(self.sessions) || self.role == 'admin' || !('shell' in self.sessions)",message="shell needs the role admin"
-// +kubebuilder:validation:XValidation:rule="!has(self.sessions) || self.role != 'viewer' || self.sessions.all(s, s == 'replay')",message="tunnel and reboot need the role operator or admin"
+// +kubebuilder:validation:XValidation:rule="!has(self.sessions) || self.role != 'viewer' || self.sessions.all(s, s in ['replay', 'restore'])",message="tunnel and reboot need the role operator or admin"
 // +kubebuilder:validation:XValidation:rule="!has(self.sessions) || self.role == 'admin' || !('recover' in self.sessions)",message="recover needs the role admin"
 type GrantSpec struct {
 	// Subjects are users and groups as the hub names them.
@@ -34,9 +34,9 @@ type GrantSpec struct {
 	Role string `json:"role"`
 	// Selector chooses sites by their labels; every site when it is absent.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
-	// Sessions are further rights at those sites, which no role includes: shell, tunnel, reboot, recover, and replay of other users' shells.
-	// +kubebuilder:validation:MaxItems=5
-	// +kubebuilder:validation:items:Enum=shell;tunnel;reboot;recover;replay
+	// Sessions are further rights at those sites, which no role includes: shell, tunnel, reboot, recover, restore, and replay of other users' shells.
+	// +kubebuilder:validation:MaxItems=6
+	// +kubebuilder:validation:items:Enum=shell;tunnel;reboot;recover;restore;replay
 	// +listType=set
 	Sessions []string `json:"sessions,omitempty"`
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func sessionsFlag() cli.Flag {
-	return &cli.StringFlag{Name: "sessions", Usage: "further `RIGHTS` of the grant, separated by commas: shell, tunnel, reboot, recover, replay"}
+	return &cli.StringFlag{Name: "sessions", Usage: "further `RIGHTS` of the grant, separated by commas: shell, tunnel, reboot, recover, restore, replay"}
 }
 
 // addSessions adds the rights of --sessions to a grant. The grant gets a name of its own, so that it does not replace
@@ -28,7 +28,7 @@ func addSessions(c *cli.Context, g *api.Grant) error {
 		right = strings.TrimSpace(right)
 		switch needed, ok := access.SessionRole(right); {
 		case !ok:
-			return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no right %q", right), "use --sessions with shell, tunnel, reboot, recover or replay"))
+			return argument.Wrong(remedy.Wrap(fmt.Errorf("there is no right %q", right), "use --sessions with shell, tunnel, reboot, recover, restore or replay"))
 		case role < needed:
 			return argument.Wrong(remedy.Wrap(fmt.Errorf("the right %s needs the role %s", right, needed), "use --role %s", needed))
 		case !slices.Contains(g.Spec.Sessions, right):

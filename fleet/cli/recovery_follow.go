@@ -62,22 +62,27 @@ func (f *follower) ticket(r hubapi.Recovery) (*backup.Ticket, error) {
 	return &ticket, nil
 }
 
-func (f *follower) readKey(site string) error {
-	if f.identities != nil {
-		return nil
+func (f *follower) readKey(site string) (err error) {
+	if f.identities == nil {
+		f.identities, err = ownerIdentities(f.keyFile, site)
 	}
-	if f.keyFile == "" {
-		return argument.Wrong(remedy.Wrap(fmt.Errorf("the backups of %s are encrypted", site), "add --key FILE, with the secret key of one of spec.backups.recipients"))
+	return err
+}
+
+func ownerIdentities(path, site string) ([]age.Identity, error) {
+	if path == "" {
+		return nil, argument.Wrong(remedy.Wrap(fmt.Errorf("the backups of %s are encrypted", site), "add --key FILE, with the secret key of one of spec.backups.recipients"))
 	}
-	file, err := os.Open(f.keyFile)
+	file, err := os.Open(path)
 	if err != nil {
-		return fmt.Errorf("read the owner's key: %w", err)
+		return nil, fmt.Errorf("read the owner's key: %w", err)
 	}
 	defer func() { _ = file.Close() }()
-	if f.identities, err = age.ParseIdentities(io.LimitReader(file, maxKeyFileBytes)); err != nil { // the error may quote the key
-		return remedy.Wrap(fmt.Errorf("%s is not a file of secret age keys", f.keyFile), "name a file with a line AGE-SECRET-KEY-1..., as age-keygen writes it")
+	identities, err := age.ParseIdentities(io.LimitReader(file, maxKeyFileBytes))
+	if err != nil { // the error may quote the key
+		return nil, remedy.Wrap(fmt.Errorf("%s is not a file of secret age keys", path), "name a file with a line AGE-SECRET-KEY-1..., as age-keygen writes it")
 	}
-	return nil
+	return identities, nil
 }
 
 func (f *follower) giveKey(ctx context.Context, r hubapi.Recovery) (hubapi.Recovery, error) {

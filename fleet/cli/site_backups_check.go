@@ -25,7 +25,7 @@ func siteBackupsCheck(s Streams) *cli.Command {
 		Usage:     "check now that the hub has every object of a site's newest backup",
 		ArgsUsage: "[SITE...]",
 		Description: "Without a name, all enrolled sites are checked. The hub does the same every hour. It compares names and sizes, and\n" +
-			"cannot read the content; `atoll backup verify` at the site does that. A site whose backup is damaged or missing is asked\n" +
+			"cannot read the content; `verify` does that. A site whose backup is damaged or missing is asked\n" +
 			"for a new one. A backup that lacks a claim is incomplete, unless the claim is expendable. In all three cases the exit code is 3.\n\n" +
 			"Examples:\n\n   atoll fleet site backups check\n   atoll fleet site backups check store-0421",
 		Flags: hubFlags(outputFlag(allFormats)),

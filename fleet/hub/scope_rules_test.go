@@ -80,6 +80,7 @@ var scopeRules = map[scopeRule][]string{
 		"GET /v1/sites/{site}/recovery", "POST /v1/sites/{site}/recovery", "DELETE /v1/sites/{site}/recovery",
 		"PUT /v1/sites/{site}/recovery/key", "POST /v1/sites/{site}/revoke", "GET /v1/sites/{site}/rekey", "POST /v1/sites/{site}/rekey",
 		"GET /v1/site-backups/{site}", "DELETE /v1/site-backups/{site}", "DELETE /v1/site-backups/{site}/{id}", "POST /v1/site-backups/{site}/check",
+		"GET /v1/site-backups/{site}/objects/{object...} > GET /v1/site-backups/{site}/objects/",
 		"/sites/ > GET /sites/{site}/k8s/api/v1/pods", "GET /v1/streams/services/ > GET /v1/streams/services/{site}/default/till/80",
 		"GET /ui/api/sites/{name}/apps/{app} > GET /ui/api/sites/{site}/apps/till",
 		"GET /ui/api/sites/{name} > GET /ui/api/sites/{site}", "GET /ui/api/audit > GET /ui/api/audit?site={site}",

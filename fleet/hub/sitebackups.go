@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"time"
 
+	"k8s.io/apimachinery/pkg/util/cache"
 	"k8s.io/apiserver/pkg/authentication/user"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
@@ -62,6 +64,9 @@ func (p *parts) siteBackupRoutes() []route.Route {
 			return p.siteBackups.Repositories(r.Context(), r.PathValue("site"))
 		}),
 	}, {
+		Pattern: "GET /v1/site-backups/{site}/objects/{object...}", Summary: "List or download the encrypted objects of a site's backups",
+		Caller: admin, Scope: route.PerSite, Region: route.AtRegion, Handler: route.Stream(p.backupReader()),
+	}, {
 		Pattern: "POST /v1/site-backups/{site}/check", Name: "checkBackup",
 		Summary: "Check a site's newest backup now",
 		Caller:  viewer, Scope: route.PerSite, Region: route.Relay, Handler: route.JSON(p.recovery.ServeCheck),
@@ -71,6 +76,21 @@ func (p *parts) siteBackupRoutes() []route.Route {
 		Caller:  admin, Scope: route.PerSite, Region: route.AtRegion,
 		Handler: route.Action(p.deleteBackupRepository),
 	}}
+}
+
+// backupReader serves a site's objects. A download has thousands, so the audit trail gets one event now and then.
+func (p *parts) backupReader() route.WriterFunc {
+	const auditEvery = 10 * time.Minute
+	audited := cache.NewExpiring()
+	return func(w http.ResponseWriter, r *http.Request, who user.Info) {
+		site := r.PathValue("site")
+		reader := [2]string{who.GetName(), site}
+		if _, ok := audited.Get(reader); !ok {
+			audited.Set(reader, true, auditEvery)
+			p.audit.Record("site.backups.read", who.GetName(), "site", site)
+		}
+		p.siteBackups.ServeReader(w, r, site, r.PathValue("object"))
+	}
 }
 
 // checkSiteName guards the store, in which the name becomes part of a path.

@@ -113,17 +113,18 @@ spec:
                 x-kubernetes-map-type: atomic
               sessions:
                 description: 'Sessions are further rights at those sites, which no
-                  role includes: shell, tunnel, reboot, recover, and replay of other
-                  users'' shells.'
+                  role includes: shell, tunnel, reboot, recover, restore, and replay
+                  of other users'' shells.'
                 items:
                   enum:
                   - shell
                   - tunnel
                   - reboot
                   - recover
+                  - restore
                   - replay
                   type: string
-                maxItems: 5
+                maxItems: 6
                 type: array
                 x-kubernetes-list-type: set
               subjects:
@@ -159,7 +160,7 @@ spec:
                 in self.sessions)'
             - message: tunnel and reboot need the role operator or admin
               rule: '!has(self.sessions) || self.role != ''viewer'' || self.sessions.all(s,
-                s == ''replay'')'
+                s in [''replay'', ''restore''])'
             - message: recover needs the role admin
               rule: '!has(self.sessions) || self.role == ''admin'' || !(''recover''
                 in self.sessions)'

@@ -92,9 +92,9 @@ func TestStrayArgumentsAreReported(t *testing.T) {
 		if c.Action == nil || c.SkipFlagParsing {
 			return
 		}
-		p := probeLine(t, name+" secret secret secret")
+		p := probeLine(t, name+" secret secret secret secret")
 		if strings.Contains(p.errs, "unused argument") == strings.Contains(c.ArgsUsage, "...") || strings.Contains(p.errs, "secret secret") {
-			t.Errorf("%s %s, with three arguments: %q", name, c.ArgsUsage, p.errs)
+			t.Errorf("%s %s, with four arguments: %q", name, c.ArgsUsage, p.errs)
 		}
 	})
 	for line, want := range map[string]string{

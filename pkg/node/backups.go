@@ -6,22 +6,24 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"filippo.io/age"
 
 	repository "github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/internal/s3"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/backup/snapshot"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/network/egress"
 	"github.com/atollhq/atoll/pkg/network/peers"
 	"github.com/atollhq/atoll/pkg/node/backup"
 	"github.com/atollhq/atoll/pkg/node/recovery"
+	"github.com/atollhq/atoll/pkg/status"
 )
 
 // RestoreVolumesMark is the file, below the data directory, by which `atoll snapshot restore` asks the site to restore
@@ -52,6 +54,7 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 			_, err := n.volumes.Recover(ctx, volume)
 			return err
 		},
+		Closed: n.whyClosed, MixedVersions: n.mixedVersions, Swaps: n.volumes,
 		Volumes: n.volumes, Claims: backup.Claims{Lister: n.asAgent, Creator: n.asController}, KV: backup.KV{Client: site.client},
 		Servers: backup.Servers{Store: site.store, HTTP: site.box.Transfers()},
 		Bucket:  plan.S3(), Directories: n.cfg.SnapshotCopies,
@@ -68,6 +71,16 @@ func (n *Node) addBackups(g *run.Group, site *siteServer, plan backup.Plan, own 
 	g.Add(service, run.Needs(own), run.Restartable())
 }
 
+// whyClosed says why the site cannot trade, apart from the restore that asks.
+func (n *Node) whyClosed(ctx context.Context) error {
+	verdict := n.verdict.Verdict(ctx)
+	if verdict.State != status.CannotTrade {
+		return nil
+	}
+	verdict.Reasons = slices.DeleteFunc(slices.Clone(verdict.Reasons), func(r status.TradeReason) bool { return r.Cause == status.VolumeMigrating })
+	return errors.New("the site cannot trade: " + verdict.Cause().Text)
+}
+
 // serveBackupPeers must be called before the server's listener runs, which is long before the service exists.
 func (n *Node) serveBackupPeers() {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -81,7 +94,7 @@ func (n *Node) serveBackupPeers() {
 	n.peers.Handle(command.Path+"/", peers.LANMembers, handler)
 }
 
-// backupCommand runs what `atoll backup` sends to the status socket.
+// backupCommand runs what `atoll backup` sends to the status socket, and `atoll fleet site backups` through the hub.
 func (n *Node) backupCommand(ctx context.Context, r command.Request) (command.Response, error) {
 	service := n.backups.Load()
 	if service == nil {

@@ -43,7 +43,7 @@ func (n *Node) addMigrationOrders(g *run.Group, site *siteServer, own *run.Handl
 		follow.Leads, follow.Confirm = site.leads.Settled, site.leads.Confirm
 	}
 	g.Add(election.Follow(follow, orders.Run, n.log), run.Needs(own), run.Restartable())
-	return migrationTurns{n, orders}, nil
+	return migrationTurns{n, operation.Migration, orders}, nil
 }
 
 // localByDefault returns nil for a site that has no class to move such claims to.
@@ -64,32 +64,38 @@ func (n *Node) localByDefault(client kubernetes.Interface) func(context.Context,
 // migrationGate says why the site's windows, its hold, its power or another operation let no app stop, or returns "".
 func (n *Node) migrationGate(ctx context.Context, labels map[string]string) string {
 	// An older server would stop the app for the whole copy, whatever the window says.
+	return cmp.Or(n.mixedVersions(), n.windowGate(ctx, labels), n.sessions.site.SwapGate(ctx, operation.Migration))
+}
+
+// mixedVersions names a server that runs another version, or returns "".
+func (n *Node) mixedVersions() string {
 	for _, node := range n.otherNodes() {
 		if claims.IsServer(node) && node.Annotations[rolling.VersionAnnotation] != version.Version {
 			return "server " + node.Name + " runs another version of atoll"
 		}
 	}
-	return cmp.Or(n.windowGate(ctx, labels), n.sessions.site.MigrationGate(ctx))
+	return ""
 }
 
 // migrationTurns implements migrate.Turns.
 type migrationTurns struct {
 	n      *Node
-	orders *order.Controller
+	op     operation.Name
+	orders *order.Controller // nil for a restore, which no VolumeMigration orders
 }
 
 func (t migrationTurns) Postponed(ctx context.Context, ordered bool) string {
 	if ordered {
 		return t.orders.Postponed(ctx)
 	}
-	return t.n.sessions.site.MigrationGate(ctx)
+	return t.n.sessions.site.SwapGate(ctx, t.op)
 }
 
 func (t migrationTurns) Begin(ctx context.Context) error {
-	return t.n.sessions.site.Begin(ctx, operation.Migration, t.n.cfg.NodeName, false)
+	return t.n.sessions.site.Begin(ctx, t.op, t.n.cfg.NodeName, false)
 }
 
-func (t migrationTurns) End(ctx context.Context) { t.n.sessions.site.End(ctx, operation.Migration) }
+func (t migrationTurns) End(ctx context.Context) { t.n.sessions.site.End(ctx, t.op) }
 
 func (t migrationTurns) Closed(ctx context.Context) bool {
 	return t.n.verdict.Verdict(ctx).State == status.CannotTrade

@@ -78,7 +78,7 @@ func (n *Node) addSessions(ctx context.Context, box *formation.Box) error {
 	s.Service = sessions.New(sessions.Config{
 		Recover: n.addRecovery(box != nil),
 		Node:    n.cfg.NodeName, Allow: allow, Reach: n.cfg.HubReach, Audit: n.auditFile("sessions.log"),
-		Admit: s.site.Admit, Reboot: sessions.RebootCommand,
+		Backups: n.backupCommand, Admit: s.site.Admit, Reboot: sessions.RebootCommand,
 		Domain: func() string { return n.cfg.ClusterDomain }, Stopping: func() bool { return ctx.Err() != nil },
 		Shell:   func() (string, string) { return sessions.RootShell("/etc/passwd") },
 		Resolve: resolver.Resolve, Peers: n.peers,

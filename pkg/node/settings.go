@@ -4,8 +4,8 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/survivor"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/network/peers"
 	"github.com/atollhq/atoll/pkg/node/runconfig"
 	"github.com/atollhq/atoll/pkg/security/rekey"

@@ -9,6 +9,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/config"
 	"github.com/atollhq/atoll/pkg/formation"
@@ -52,6 +53,7 @@ func (n *Node) addVolumes(g *run.Group, site *siteServer, turns migrate.Turns, u
 		Members: site.volumeMembers, Peers: site.box.Client(), Recovery: n.sessions.recovery.Last,
 		Client: n.asController, Informers: n.informers, CopyTree: migrate.CopyInChild, WithoutClass: n.cfg.Disabled(config.ReplicatedStorage),
 		LocateVolume: localpath.Locator(n.cfg.StoragePath()), Admit: snapshotter.AdmitClaim, WithoutDefault: !n.hasAutomaticClass(), Turns: turns,
+		RestoreTurns: migrationTurns{n: n, op: operation.Restore},
 	}, n.log)
 	n.mu.Lock()
 	n.volumes = volumes

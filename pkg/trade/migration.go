@@ -13,10 +13,14 @@ func (f Facts) withMigration(reasons []reason) []reason {
 	if f.MigratingOn == "" || i < 0 || (reasons[i].Cause != status.AppStopped && reasons[i].Cause != status.CheckFailed) {
 		return reasons
 	}
-	return slices.Insert(reasons, i, reason{stops: true, TradeReason: status.TradeReason{
+	r := status.TradeReason{
 		Cause: status.VolumeMigrating, Text: "an app is stopped while " + f.MigratingOn + " moves its claim to a replicated volume",
 		Remedy: "wait: the app starts by itself; the claim's events show the progress",
-	}})
+	}
+	if f.Restoring {
+		r.Text, r.Remedy = "an app is stopped while "+f.MigratingOn+" restores its claim", "wait: the app starts by itself"
+	}
+	return slices.Insert(reasons, i, reason{stops: true, TradeReason: r})
 }
 
 // localReasons come last, as unsavedReasons do.

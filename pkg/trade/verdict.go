@@ -36,6 +36,8 @@ type Facts struct {
 	Enrolled bool
 	// MigratingOn is the server that has stopped an app to move its claim.
 	MigratingOn string
+	// Restoring is set if the claim moves to restored content.
+	Restoring bool
 	// Checks has an entry for each declared check.
 	Checks     []Result
 	Hardware   Hardware

@@ -111,7 +111,7 @@ func TestSiteRestoreFromEarlierBackups(t *testing.T) {
 	oslo.expect("oslo bread")
 
 	// The shop closes for good.
-	list := func() string { return c.hub.atoll("fleet", "site", "backups", "list", "oslo") }
+	list := func() string { return c.hub.atoll("fleet", "site", "backups", "repositories", "oslo") }
 	expectMatch(t, list(), `^REPOSITORY.*(\n[0-9a-f]{16} +[1-9].* ago .*){3}$`)
 	c.refuses("still a site of the fleet", "backups", "delete", "oslo", "--yes")
 	c.burn(a)

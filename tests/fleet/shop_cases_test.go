@@ -115,16 +115,11 @@ func (s *shop) undoPastAFailedRelease() {
 	s.wantAllSales()
 }
 
-// restoreOneClaim follows the manual, and forgets to scale the database up again.
+// restoreOneClaim follows the manual on a node.
 func (s *shop) restoreOneClaim() {
 	backedUp := time.Now()
 	s.on(s.nodes[0], "backup", "now")
-	s.inShopNamespace("annotate", "statefulset/db", "fleet.atoll.dev/drift=ignore")
-	s.inShopNamespace("scale", "statefulset/db", "--replicas", "0")
-	s.inShopNamespace("wait", "pod/db-0", "--for", "delete", "--timeout", "2m")
-	s.hubSays(`db +(progressing|degraded) .*StatefulSet/shop/db is scaled to 0`, "fleet", "site", "show", shopName)
 	s.logf("%s", s.on(s.nodes[0], "backup", "restore", "--replace", "--yes", "shop/data-db-0"))
-	s.inShopNamespace("annotate", "statefulset/db", "fleet.atoll.dev/drift-")
 	s.awaitSelling()
 	s.hubSays(`db +healthy`, "fleet", "site", "show", shopName)
 	s.logf("the restore has dropped %d sales, all made after the backup", s.wantSalesUntil(backedUp))

@@ -241,7 +241,7 @@ func (s *outboxShop) loseNodeBeforeReceipt() {
 	s.awaitHubVerdict(wire.AtRisk, "ServersMissing", "")
 }
 
-// stopDatabase and restoreDatabase are the steps of "Restore one claim" in docs/site/volume-backups.md.
+// stopDatabase keeps a database stopped, so that the test decides what is sold before restoreDatabase.
 func (s *outboxShop) stopDatabase(n *lab.Node, name string) {
 	s.on(n, "kubectl", "-n", "shop", "annotate", "statefulset", name, "fleet.atoll.dev/drift=ignore")
 	s.on(n, "kubectl", "-n", "shop", "scale", "statefulset", name, "--replicas", "0")

@@ -63,7 +63,7 @@ func TestShopRekey(t *testing.T) {
 
 	s.on(survivors[0], "backup", "verify", oldBackup)
 	s.backUpNow(survivors[0])
-	expectMatch(t, s.hub.atoll("fleet", "site", "backups", "list", shopName), `(\n[0-9a-f]{16} +[1-9].*){2}`) // one repository for each key
+	expectMatch(t, s.hub.atoll("fleet", "site", "backups", "repositories", shopName), `(\n[0-9a-f]{16} +[1-9].*){2}`) // one repository for each key
 	s.statusOf(stolen)
 	if members := s.on(survivors[0], "member", "list") + admin.kubectl("get", "nodes"); regexp.MustCompile(`(?m)^` + stolen.Hostname() + ` `).MatchString(members) {
 		t.Errorf("the stolen node is back:\n%s", members)

@@ -184,6 +184,6 @@ func (s *shop) restoreHubWithoutBackups() {
 
 	s.start(s.nodes...)
 	s.awaitShown(shopName, `Connected(.|\n)*shop/data-db-0 .* ago`)
-	expectMatch(s.t, s.hub.atoll("fleet", "site", "backups", "list", shopName), `\n[0-9a-f]{16} +[1-9]`)
+	expectMatch(s.t, s.hub.atoll("fleet", "site", "backups", "repositories", shopName), `\n[0-9a-f]{16} +[1-9]`)
 	s.awaitSelling()
 }

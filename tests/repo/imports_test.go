@@ -55,6 +55,8 @@ var neighbours = exceptions{
 
 	"pkg/ingress/atoll-ingress -> pkg/volume/replicator": "one binary serves both, to keep the download small",
 
+	"fleet/cli/claimfiles -> pkg/backup/sitebackup/repository": "the owner's key opens a backup on the user's machine",
+
 	"pkg/security/rekey -> pkg/security/pki":        "a rekey replaces the keys that this package defines",
 	"pkg/security/rekey -> pkg/formation/sitetoken": "as above",
 	"pkg/security/rekey -> pkg/backup/snapshot":     "as above",

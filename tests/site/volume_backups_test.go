@@ -13,7 +13,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/tests/lab"
 	"github.com/atollhq/atoll/tests/lab/tier"
 )
@@ -154,13 +154,10 @@ func TestVolumeBackups(t *testing.T) {
 		apply(t, o.at, o.deployment("reader", "copy", ""))
 		o.awaitFirstSight(t, "reader", hash, firstSum)
 	})
-	step("a claim is restored in place, but not under a pod", func(t *testing.T) {
+	step("a claim is restored in place, under its pod", func(t *testing.T) {
 		o.backups(t, "now")
 		o.write(t, minute, "reader", "more")
-		o.await(t, minute, "atoll backup restore --replace --yes default/copy", "claim default/copy is in use")
-		o.kubectl(t, "scale", "deployment/reader", "--replicas=0")
-		o.await(t, minute, "atoll backup restore --replace --yes default/copy", "Restoring default/copy")
-		o.kubectl(t, "scale", "deployment/reader", "--replicas=1")
+		t.Log(on(t, o.at, "atoll", "backup", "restore", "--replace", "--yes", "default/copy"))
 		o.awaitFirstSight(t, "reader", hash, firstSum)
 	})
 }

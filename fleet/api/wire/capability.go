@@ -50,6 +50,8 @@ const (
 	CapabilityClosedLAN = CapabilityMigration
 	// CapabilitySecretVariables adds Variable.Secret. A site without it would fill in the ciphertext.
 	CapabilitySecretVariables = CapabilityMigration
+	// CapabilityBackupCommands adds the sessions that list, take, verify and restore backups.
+	CapabilityBackupCommands = CapabilityMigration
 
 	// Capability is the level of this binary.
 	Capability = CapabilityMigration

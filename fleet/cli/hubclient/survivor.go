@@ -11,14 +11,19 @@ import (
 	"github.com/atollhq/atoll/internal/contract/survivor"
 )
 
-// maxReportBytes is several times the report of a site with the most volumes and the longest names.
-const maxReportBytes = 1 << 20
+// maxReportBytes is several times the list of backups of a site with the most volumes.
+const maxReportBytes = 32 << 20
 
 // ErrSessionBroken means that a session ended before its result. The step may have been taken.
 var ErrSessionBroken = errors.New("the session with the site has ended")
 
 // RecoveryStep runs a session of the kind session.Recover. It passes each report to seen, and returns the last one.
-func (c *Client) RecoveryStep(ctx context.Context, site string, r session.Request, seen func(survivor.Report)) (last survivor.Report, err error) {
+func (c *Client) RecoveryStep(ctx context.Context, site string, r session.Request, seen func(survivor.Report)) (survivor.Report, error) {
+	return reports(ctx, c, site, r, seen)
+}
+
+// reports runs a session whose output is lines of JSON.
+func reports[T any](ctx context.Context, c *Client, site string, r session.Request, seen func(T)) (last T, err error) {
 	conn, err := c.OpenSession(ctx, site, r)
 	if err != nil {
 		return last, err
@@ -44,7 +49,7 @@ func (c *Client) RecoveryStep(ctx context.Context, site string, r session.Reques
 			return last, fmt.Errorf("the site's report has more than %d bytes", maxReportBytes)
 		}
 		if m.Type == session.Stdout && bytes.HasSuffix(pending, []byte("\n")) {
-			var report survivor.Report
+			var report T
 			if err := json.Unmarshal(pending, &report); err != nil {
 				return last, fmt.Errorf("read the site's report: %w", err)
 			}

@@ -18,6 +18,8 @@ func SessionRole(right string) (Role, bool) {
 	switch kind := session.Kind(right); kind {
 	case session.Shell, session.Tunnel, session.Reboot, session.Recover:
 		return ParseRole(kind.Role())
+	case session.Restore: // the role operator would open the site's pods and Secrets
+		return Viewer, true
 	}
 	return Viewer, right == Replay
 }

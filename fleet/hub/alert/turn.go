@@ -40,7 +40,7 @@ func excuse(found []Finding, st *api.SiteStatus, now time.Time) {
 
 // explains reports whether a finding is to be expected while the turn's node, and no other, is away.
 func explains(st *api.SiteStatus, f *Finding) bool {
-	if st.Turn.Operation == string(operation.Migration) { // it stops an app, and no node
+	if op := operation.Name(st.Turn.Operation); op == operation.Migration || op == operation.Restore { // it stops an app, and no node
 		return f.Type == alertapi.CannotTrade && status.TradeCause(f.Cause) == status.VolumeMigrating
 	}
 	if f.Type == alertapi.NodeDown {

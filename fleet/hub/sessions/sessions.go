@@ -146,12 +146,16 @@ func newID(now time.Time) string {
 }
 
 // authorize does not reveal whether a site outside the user's grants exists.
-func (s *Service) authorize(who user.Info, name string, kind session.Kind) error {
+func (s *Service) authorize(who user.Info, name string, r session.Request) error {
 	site, ok := s.cfg.Site(name)
+	kind := r.Kind
+	if kind == session.Backups { // a role may stand in for this right
+		kind = session.Restore
+	}
 	switch {
 	case !ok && s.cfg.Rules.Of(who).Everywhere(access.View):
 		return remedy.Wrap(fmt.Errorf("there is no site %s", name), "see `atoll fleet site list`")
-	case !ok || !s.cfg.Rules.AllowsSession(who, string(kind), labels.Set(site.Labels)):
+	case !ok || (!s.cfg.Rules.AllowsSession(who, string(kind), labels.Set(site.Labels)) && !s.roleAllows(who, r, site)):
 		return remedy.Wrap(fmt.Errorf("no grant gives %s the right %s at a site named %s", who.GetName(), kind, name),
 			"check the name, or let an administrator run: atoll fleet user grant %s --sessions %s %s", who.GetName(), kind, s.grantFlags(who, kind))
 	case site.Status.Phase == api.PhaseRevoked:
@@ -163,8 +167,17 @@ func (s *Service) authorize(who user.Info, name string, kind session.Kind) error
 		// An outdated site that has lost its quorum cannot upgrade.
 	case site.Status.Outdated():
 		return remedy.Wrap(fmt.Errorf("site %s: %s", name, api.OutdatedCause), api.OutdatedRemedy)
+	case kind == session.Restore && site.Status.AssumedCapability() < wire.CapabilityBackupCommands:
+		return remedy.Wrap(fmt.Errorf("the version of atoll at site %s takes no commands for its backups from the hub", name),
+			"upgrade the site, or run `atoll backup` on one of its servers; with --key, `list` and `fetch` need neither")
 	}
 	return nil
+}
+
+// roleAllows reports whether a request needs no right of its own, and the user has its role.
+func (s *Service) roleAllows(who user.Info, r session.Request, site *api.Site) bool {
+	role, _ := access.ParseRole(r.Role())
+	return r.Kind == session.Backups && s.cfg.Rules.Of(who).Role(labels.Set(site.Labels)) >= role
 }
 
 // grantFlags suggest a grant that does not demote the user: a first grant replaces the role that RBAC gave.
@@ -172,7 +185,8 @@ func (s *Service) grantFlags(who user.Info, kind session.Kind) string {
 	if s.cfg.Rules.Of(who).Everywhere(access.Administer) {
 		return "--role admin"
 	}
-	return "--role " + kind.Role() + " --sites SELECTOR"
+	role, _ := access.SessionRole(string(kind))
+	return "--role " + role.String() + " --sites SELECTOR"
 }
 
 func (s *Service) serveSession(w http.ResponseWriter, r *http.Request, who user.Info) {
@@ -188,7 +202,7 @@ func (s *Service) serveSession(w http.ResponseWriter, r *http.Request, who user.
 		s.cfg.Audit("session.refused", request.User, append(facts, "why", err.Error())...)
 		stream.Refuse(w, status, err)
 	}
-	if err := s.authorize(who, site, request.Kind); err != nil {
+	if err := s.authorize(who, site, request); err != nil {
 		refuse(http.StatusForbidden, err)
 		return
 	}
@@ -239,7 +253,7 @@ func (s *Service) guard(r *http.Request, who user.Info, site string, request ses
 		for ctx.Err() == nil {
 			changed := s.cfg.Rules.Changed()
 			check, stop := context.WithTimeout(ctx, recheckEvery)
-			if s.authorize(who, site, request.Kind) != nil || !s.cfg.StillValid(check, credentials) {
+			if s.authorize(who, site, request) != nil || !s.cfg.StillValid(check, credentials) {
 				cancel(session.ErrRevoked)
 			}
 			stop()

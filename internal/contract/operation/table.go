@@ -25,6 +25,7 @@ const (
 	Failover      Name = "failover"
 	Move          Name = "move"
 	Migration     Name = "volume migration"
+	Restore       Name = "volume restore"
 )
 
 // The states of a site.
@@ -59,7 +60,7 @@ const Patience = 30 * time.Minute
 
 // Operations are the columns of the Table.
 var Operations = [...]Name{
-	Release, Fix, Undo, Upgrade, ManualUpgrade, HostUpdate, Reboot, Retirement, Run, Rekey, Failover, Move, Migration,
+	Release, Fix, Undo, Upgrade, ManualUpgrade, HostUpdate, Reboot, Retirement, Run, Rekey, Failover, Move, Migration, Restore,
 }
 
 type cells = [len(Operations)]Action
@@ -71,26 +72,27 @@ var Table = []struct {
 	Actions cells
 	Fact    Name
 }{
-	//     Re Fi Un Up MU HU Rb Rt Ru Rk Fo Mo Mi
-	{cells{w, w, o, w, o, w, o, o, o, o, o, o, w}, Window},
-	{cells{w, w, o, w, n, w, n, n, o, o, o, o, w}, Hold},
-	{cells{w, w, o, w, w, w, r, r, o, o, o, o, w}, Battery},
-	{cells{w, w, o, w, o, o, o, o, w, o, o, o, o}, Metered},
-	{cells{o, o, o, o, o, w, o, o, o, o, r, o, o}, CannotTrade},
-	{cells{y, o, o, o, o, w, r, r, y, o, o, o, w}, Upgrade},
-	{cells{y, o, o, w, w, o, r, r, y, o, r, r, w}, HostUpdate},
-	{cells{y, o, o, w, w, w, r, r, y, o, o, o, w}, Reboot},
-	{cells{y, o, o, w, w, w, r, n, y, o, o, o, w}, Retirement},
-	{cells{y, o, o, w, w, w, r, r, y, r, o, r, w}, Rekey},
-	{cells{y, o, o, w, w, w, r, r, y, o, o, o, w}, Migration},
-	{cells{o, o, o, y, o, y, n, n, o, o, o, o, o}, Release},
-	{cells{o, o, o, o, o, y, w, r, o, o, o, o, w}, Run},
-	{cells{o, o, o, w, w, w, r, r, o, o, o, o, o}, NoSpare},
-	{cells{o, o, o, o, o, o, o, o, o, o, o, r, w}, MixedVersions},
-	{cells{w, w, w, w, o, r, o, o, r, o, r, r, o}, AppsStopped},
-	{cells{o, o, o, o, o, o, o, o, o, r, o, r, o}, Recovering},
-	{cells{o, o, o, o, o, w, o, o, o, o, o, r, o}, GuestRestore},
-	{cells{o, o, o, o, o, o, o, o, o, o, o, r, o}, Guests},
+	//     Re Fi Un Up MU HU Rb Rt Ru Rk Fo Mo Mi VR
+	{cells{w, w, o, w, o, w, o, o, o, o, o, o, w, o}, Window},
+	{cells{w, w, o, w, n, w, n, n, o, o, o, o, w, o}, Hold},
+	{cells{w, w, o, w, w, w, r, r, o, o, o, o, w, w}, Battery},
+	{cells{w, w, o, w, o, o, o, o, w, o, o, o, o, o}, Metered},
+	{cells{o, o, o, o, o, w, o, o, o, o, r, o, o, o}, CannotTrade},
+	{cells{y, o, o, o, o, w, r, r, y, o, o, o, w, w}, Upgrade},
+	{cells{y, o, o, w, w, o, r, r, y, o, r, r, w, w}, HostUpdate},
+	{cells{y, o, o, w, w, w, r, r, y, o, o, o, w, w}, Reboot},
+	{cells{y, o, o, w, w, w, r, n, y, o, o, o, w, w}, Retirement},
+	{cells{y, o, o, w, w, w, r, r, y, r, o, r, w, w}, Rekey},
+	{cells{y, o, o, w, w, w, r, r, y, o, o, o, w, w}, Migration},
+	{cells{y, o, o, w, w, w, r, r, y, o, o, o, w, w}, Restore},
+	{cells{o, o, o, y, o, y, n, n, o, o, o, o, o, o}, Release},
+	{cells{o, o, o, o, o, y, w, r, o, o, o, o, w, w}, Run},
+	{cells{o, o, o, w, w, w, r, r, o, o, o, o, o, o}, NoSpare},
+	{cells{o, o, o, o, o, o, o, o, o, o, o, r, w, r}, MixedVersions},
+	{cells{w, w, w, w, o, r, o, o, r, o, r, r, o, o}, AppsStopped},
+	{cells{o, o, o, o, o, o, o, o, o, r, o, r, o, o}, Recovering},
+	{cells{o, o, o, o, o, w, o, o, o, o, o, r, o, o}, GuestRestore},
+	{cells{o, o, o, o, o, o, o, o, o, o, o, r, o, o}, Guests},
 }
 
 // Facts describes, for a person, each fact that is true. An empty text counts as false.

@@ -13,12 +13,14 @@ import (
 	"net"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/remedy"
 )
@@ -33,18 +35,43 @@ const (
 	Reboot Kind = "reboot"
 	// Recover is a step of a recovery from quorum loss. The node's Stdout is a series of survivor.Report.
 	Recover Kind = "recover"
+	// Backups and Restore carry a command of `atoll backup`. The node's Stdout is a series of command.Response, which
+	// hold no data of a volume. Backups changes no claim, and so needs only a role: see Request.Role.
+	Backups Kind = "backups"
+	Restore Kind = "restore"
 )
 
 // Role is the lowest role, of a Grant and of a site's hub-reach, that allows the kind. A root shell controls the site.
 func (k Kind) Role() string {
-	if k == Tunnel || k == Reboot {
+	if k == Tunnel || k == Reboot || k == Restore || k == Backups {
 		return "operator"
 	}
 	return "admin"
 }
 
-// Includes reports whether a right to this kind gives the other one too. Root in a shell can run a recovery anyway.
-func (k Kind) Includes(other Kind) bool { return k == other || (k == Shell && other == Recover) }
+// Includes reports whether a right to this kind gives the other one too. Root in a shell can recover and restore anyway.
+func (k Kind) Includes(other Kind) bool {
+	return k == other || (k == Shell && (other == Recover || other == Restore))
+}
+
+// Role is the role of the request's kind, or viewer for a request that only lists.
+func (r Request) Role() string {
+	if r.Kind == Backups && (r.Backup.Operation == command.List || r.Backup.Operation == command.Restores) {
+		return "viewer"
+	}
+	return r.Kind.Role()
+}
+
+// KindOf returns the kind of session that carries an operation on backups, or "" if the hub may not ask for it.
+func KindOf(operation string) Kind {
+	switch operation {
+	case command.List, command.Restores, command.Now, command.Verify:
+		return Backups
+	case command.Restore, command.Replace, command.Undo, command.Discard:
+		return Restore
+	}
+	return ""
+}
 
 // Limits of a request.
 const (
@@ -85,6 +112,7 @@ type Request struct {
 	DryRun bool `json:"dryRun,omitempty"`
 
 	Recovery survivor.Request `json:"recovery,omitzero"`
+	Backup   command.Request  `json:"backup,omitzero"`
 
 	// The hub sets these.
 	ID   string `json:"id,omitempty"`
@@ -113,14 +141,16 @@ var (
 // Check returns what is wrong with a request.
 func (r Request) Check() error {
 	switch {
-	case r.Kind != Shell && r.Kind != Tunnel && r.Kind != Reboot && r.Kind != Recover:
+	case !slices.Contains([]Kind{Shell, Tunnel, Reboot, Recover, Backups, Restore}, r.Kind):
 		return fmt.Errorf("unknown kind of session %.20q", r.Kind)
-	case strings.TrimSpace(r.Reason) == "":
+	case strings.TrimSpace(r.Reason) == "" && r.Kind != Backups:
 		return remedy.Wrap(errors.New("a session needs a reason"), `add one for the audit logs, such as --reason "ticket 4711"`)
 	case len(r.Reason) > MaxReasonBytes || !utf8.ValidString(r.Reason) || strings.ContainsFunc(r.Reason, unicode.IsControl):
 		return fmt.Errorf("the reason must be one line of at most %d bytes", MaxReasonBytes)
 	case r.For <= 0 || r.For > MaxLifetime:
 		return remedy.Wrap(fmt.Errorf("a session cannot last %s", r.For), "use --for with up to 12h")
+	case r.Kind == Backups, r.Kind == Restore:
+		return r.checkBackup()
 	case r.Node == "" && r.Kind != Tunnel && (r.Kind != Recover || r.Recovery.Begin):
 		return remedy.Wrap(fmt.Errorf("a %s needs a node", r.Kind), "write SITE/NODE; `atoll fleet site show SITE` lists the nodes")
 	case r.Node != "" && !hostName.MatchString(r.Node):
@@ -138,6 +168,20 @@ func (r Request) Check() error {
 		return errors.New("a dry run neither begins a recovery nor chooses")
 	}
 	return r.Recovery.Use.Check()
+}
+
+// checkBackup keeps a right to its operations, and free text out of the site's history.
+func (r Request) checkBackup() error {
+	b := r.Backup
+	if KindOf(b.Operation) != r.Kind || r.Node != "" || r.DryRun || (b.DryRun && b.Operation == command.Restore) || (b.DryRun && r.Kind == Backups) {
+		return fmt.Errorf("a session of the kind %s cannot carry this request for %.20q", r.Kind, b.Operation)
+	}
+	for _, name := range []string{b.Namespace, b.Claim, b.To, b.Class, strings.ToLower(b.Backup), b.ID, b.Of} {
+		if name != "" && !hostName.MatchString(name) {
+			return fmt.Errorf("%.80q is not a valid name", name)
+		}
+	}
+	return nil
 }
 
 // SplitNode splits SITE/NODE. node is empty for a plain SITE.
@@ -193,6 +237,11 @@ func (r Request) Facts() []any {
 		facts = append(facts, "force", r.Force, "dryRun", r.DryRun)
 	case Recover:
 		facts = append(facts, "begin", r.Recovery.Begin, "use", string(r.Recovery.Use), "dryRun", r.DryRun)
+	case Backups:
+		facts = append(facts, "operation", r.Backup.Operation)
+	case Restore:
+		b := r.Backup
+		facts = append(facts, "operation", b.Operation, "claim", b.Namespace+"/"+b.Claim, "backup", b.Backup, "to", b.To, "dryRun", b.DryRun)
 	}
 	return facts
 }

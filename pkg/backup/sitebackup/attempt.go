@@ -14,10 +14,10 @@ import (
 	"filippo.io/age"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/remedy"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 )
 
@@ -126,6 +126,17 @@ func (a *attempt) listVolumes(ctx context.Context) error {
 	volumes, err := a.service.cfg.Volumes.List(ctx)
 	if err != nil {
 		return fmt.Errorf("list the site's volumes: %w", err)
+	}
+	record, err := load[replacementsRecord](ctx, a.service.cfg.KV, replacementsKey, false)
+	if err != nil {
+		return err
+	}
+	for _, r := range record.Replacements {
+		if r.Phase == command.Swapping && !slices.Contains(replicated, r.Name()) { // it is gone for a moment
+			replicated = append(replicated, r.Name())
+		} else if r.Phase == command.Filling && r.Backup != "" {
+			a.pinned = append(a.pinned, r.Backup)
+		}
 	}
 	a.record.Local = others
 	a.volumes = slices.DeleteFunc(volumes, func(v api.Volume) bool { return v.Claim == "" || v.Snapshot })

@@ -9,12 +9,10 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
-	"github.com/atollhq/atoll/internal/contract/survivor"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 )
 
 const (
@@ -70,6 +68,9 @@ func (s *Service) doHere(ctx context.Context, r command.Request) (command.Respon
 	case r.Operation == command.List:
 		backups, err := s.list(ctx)
 		return command.Response{Backups: backups}, err
+	case slices.Contains([]string{command.Replace, command.Undo, command.Discard, command.Restores}, r.Operation):
+		replacements, err := s.replacementCommand(ctx, r)
+		return command.Response{Replacements: replacements}, err
 	}
 	repo, err := s.repositoryWith(ctx, reference{backup: r.Backup, namespace: r.Namespace, claim: r.Claim})
 	if err != nil {
@@ -85,23 +86,6 @@ func (s *Service) doHere(ctx context.Context, r command.Request) (command.Respon
 		err = remedy.Wrap(fmt.Errorf("the leader does not know the operation %q", r.Operation), "bring all servers to this version of atoll")
 	}
 	return command.Response{Backups: backups}, err
-}
-
-func describe(b repository.Backup, unreadable error) command.Backup {
-	d := command.Backup{Name: b.Name, Time: backup.TimeOf(b.Name), Parts: []command.Part{}}
-	if unreadable != nil {
-		d.Problem = unreadable.Error()
-	}
-	for _, c := range b.Contents() {
-		d.Parts = append(d.Parts, partOf(c))
-	}
-	return d
-}
-
-func partOf(c repository.Content) command.Part {
-	return command.Part{
-		Name: strings.TrimPrefix(c.Stream, "claim/"), Taken: c.Taken, SizeBytes: c.SizeBytes, DataBytes: c.DataBytes, AddedBytes: c.AddedBytes,
-	}
 }
 
 // backUp waits for a round in progress, since only a round that begins after the request has what was written before it.
@@ -124,7 +108,7 @@ func (s *Service) backUp(ctx context.Context) (command.Response, error) {
 		if result.backup.Name == "" {
 			return command.Response{}, result.err
 		}
-		return command.Response{Backups: []command.Backup{describe(result.backup, nil)}}, result.err
+		return command.Response{Backups: []command.Backup{result.backup.Describe(nil)}}, result.err
 	case <-ctx.Done():
 		return command.Response{}, ctx.Err()
 	}
@@ -146,7 +130,7 @@ func verify(ctx context.Context, repo *openRepository, name string) ([]command.B
 		return nil, err
 	}
 	b.Name = name
-	result := describe(b, err)
+	result := b.Describe(err)
 	for i, c := range b.Contents() {
 		if err := repo.Verify(ctx, c); errors.Is(err, backup.ErrDamaged) {
 			result.Parts[i].Problem = err.Error()
@@ -157,8 +141,11 @@ func verify(ctx context.Context, repo *openRepository, name string) ([]command.B
 	return []command.Backup{result}, nil
 }
 
-// restoreClaim starts a restore, which the leader completes whatever happens to the command.
+// restoreClaim creates a claim, which the leader fills whatever happens to the command.
 func (s *Service) restoreClaim(ctx context.Context, repo *openRepository, r command.Request) ([]command.Backup, error) {
+	if r.To == "" {
+		return nil, remedy.Wrap(errors.New("this command is older than the site's leader"), "run it on a server that has been upgraded")
+	}
 	ref, content, err := findClaim(ctx, repo, reference{backup: r.Backup, namespace: r.Namespace, claim: r.Claim})
 	if err != nil {
 		return nil, err
@@ -167,47 +154,13 @@ func (s *Service) restoreClaim(ctx context.Context, repo *openRepository, r comm
 	if err != nil {
 		return nil, err
 	}
-	if r.To != "" {
-		if r.Class, err = s.cfg.Claims.ClassFor(ctx, r.Namespace, r.Claim, r.Class); err == nil {
-			err = s.cfg.Claims.Create(ctx, r.Namespace, r.To, r.Class, content.SizeBytes, annotations(key, ref, content.SizeBytes))
-		}
-	} else if err = s.replaceContent(ctx, repo, ref, content); err == nil {
-		// After a recovery, this is a person's choice for the claim.
-		_, err = s.updateRecovery(ctx, func(r *survivor.Recovery) error { markRestored(r, ref.namespace+"/"+ref.claim); return nil })
+	if r.Class, err = s.cfg.Claims.ClassFor(ctx, r.Namespace, r.Claim, r.Class); err == nil {
+		err = s.cfg.Claims.Create(ctx, r.Namespace, r.To, r.Class, content.SizeBytes, annotations(key, ref, content.SizeBytes))
 	}
 	if err != nil {
 		return nil, err
 	}
-	return []command.Backup{{Name: ref.backup, Time: backup.TimeOf(ref.backup), Parts: []command.Part{partOf(content)}}}, nil
-}
-
-func (s *Service) replaceContent(ctx context.Context, repo *openRepository, ref reference, content repository.Content) error {
-	volumes, err := s.cfg.Volumes.List(ctx)
-	if err != nil {
-		return err
-	}
-	i := slices.IndexFunc(volumes, func(v api.Volume) bool { return v.Namespace == ref.namespace && v.Claim == ref.claim })
-	if i < 0 {
-		return remedy.Wrap(fmt.Errorf("claim %s/%s has no replicated volume", ref.namespace, ref.claim),
-			"if the claim was deleted, bring it back with --to %s", ref.claim)
-	}
-	v := volumes[i]
-	inUse := remedy.Wrap(fmt.Errorf("claim %s is in use", claimOf(v)), "stop the pods that use it, or restore into a new claim with --to")
-	if v.Mounted && !v.Lost {
-		return inUse
-	}
-	if err := fits(content, v); err != nil {
-		return err
-	}
-	if !v.Lost && v.State != api.Filling { // never give up good data for a backup that turns out to be damaged
-		if err := repo.Verify(ctx, content); err != nil {
-			return fmt.Errorf("nothing was changed: %w", err)
-		}
-	}
-	if err = s.cfg.Volumes.Reset(ctx, v.ID, ref.source()); errors.Is(err, api.ErrInUse) {
-		return inUse
-	}
-	return err
+	return []command.Backup{{Name: ref.backup, Time: backup.TimeOf(ref.backup), Parts: []command.Part{content.Part()}}}, nil
 }
 
 // BackUpNow implements api.Backups.

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 )
 
 func TestABackupNowOutlastsItsLeader(t *testing.T) {

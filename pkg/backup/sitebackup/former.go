@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 )
 
@@ -55,7 +55,7 @@ func (s *Service) list(ctx context.Context) (backups []command.Backup, err error
 	all, err := s.repositories(ctx)
 	for _, repo := range all {
 		err = errors.Join(err, repo.Walk(ctx, func(b repository.Backup, unreadable error) bool {
-			backups = append(backups, describe(b, unreadable))
+			backups = append(backups, b.Describe(unreadable))
 			return true
 		}))
 	}

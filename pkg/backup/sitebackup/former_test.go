@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 )
 

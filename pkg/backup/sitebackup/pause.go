@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/remedy"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
 var errPaused = errors.New("scheduled backups are paused while the site is on its backup link")

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
 const (
@@ -127,7 +127,7 @@ func (s *Service) attemptReadBack(ctx context.Context, spec *settings.Backups, p
 	case record.Current.Damaged:
 		s.cfg.Log.Error("a backup is damaged", "name", record.Current.Backup, "err", record.Damage)
 		*record = readBackRecord{Ended: time.Now(), Damage: record.Damage, Failures: record.Failures + 1}
-		s.repair.Store(true)
+		s.extraRound.Store(true)
 	default:
 		s.cfg.Log.Info("backup verified", "name", record.Current.Backup)
 		*record = readBackRecord{Ended: time.Now(), Verified: record.Current.Backup}
@@ -177,7 +177,7 @@ func (s *Service) readBack(ctx context.Context, record *readBackRecord) error {
 				if _, gone := repo.Read(ctx, current.Backup); gone != nil { // pruned just before it was pinned
 					return gone
 				}
-				damaged(partOf(c).Name, err)
+				damaged(c.Part().Name, err)
 			} else if err != nil {
 				return err
 			}

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
 func (s *site) verifyEvery(every string) {

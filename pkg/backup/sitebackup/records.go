@@ -20,11 +20,12 @@ type KV interface {
 }
 
 const (
-	recordFormat = versioned.Format(1)
-	scheduleKey  = "schedule"
-	restoresKey  = "restores"
-	openedPrefix = "opened/" // and a name; the value is a plain ticket
-	kvTimeout    = 10 * time.Second
+	recordFormat    = versioned.Format(1)
+	scheduleKey     = "schedule"
+	restoresKey     = "restores"
+	replacementsKey = "replacements"
+	openedPrefix    = "opened/" // and a name; the value is a plain ticket
+	kvTimeout       = 10 * time.Second
 )
 
 // scheduleRecord is the state of the site's own backups.
@@ -55,6 +56,11 @@ type restoresRecord struct {
 	// SiteRestored is when the site last started from a snapshot.
 	SiteRestored time.Time          `json:"siteRestored,omitzero"`
 	Volumes      map[string]restore `json:"volumes,omitempty"` // by volume ID
+}
+
+// replacementsRecord lists the replacements of claims, the oldest first.
+type replacementsRecord struct {
+	Replacements replacements `json:"replacements,omitempty"`
 }
 
 type restore struct {

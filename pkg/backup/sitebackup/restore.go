@@ -10,13 +10,23 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
-// restorePatience is long, because a new attempt starts from an empty volume.
-const restorePatience = 24 * time.Hour
+const (
+	// restorePatience is long, because a new attempt first compares the whole volume with the backup.
+	restorePatience = 24 * time.Hour
+	// restoreAgainWithin limits the pause after a failure other than damage: somebody waits for the data.
+	restoreAgainWithin = time.Minute
+)
+
+// progress is how much of its backup a volume has.
+type progress struct {
+	volume  string
+	percent int
+}
 
 // restorer fills volumes from backups while this server leads.
 type restorer struct {
@@ -101,8 +111,13 @@ func (r *restorer) reconcile(ctx context.Context) error {
 			return ctx.Err()
 		}
 		r.retries[attempt].note(err)
-		if err == nil {
+		switch {
+		case err == nil:
 			delete(r.retries, attempt)
+		case errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrNoBackup):
+			r.giveUpFilling(ctx, v.ID, err)
+		default:
+			r.retries[attempt].pause = min(r.retries[attempt].pause, restoreAgainWithin)
 		}
 		r.report(ctx, v, restore{Taken: r.record.Volumes[v.ID].Taken, Problem: command.ProblemOf(err)})
 	}
@@ -116,7 +131,7 @@ func (r *restorer) report(ctx context.Context, v api.Volume, now restore) {
 		return
 	}
 	if now.Problem != nil {
-		r.cfg.Log.Warn("restore delayed", "claim", claimOf(v), "err", now.Problem.Cause)
+		r.cfg.Log.Warn("restore delayed", "volume", v.ID, "err", now.Problem.Cause)
 	}
 	r.record.Volumes[v.ID] = now
 	if err := store(ctx, r.cfg.KV, restoresKey, r.record); err != nil {
@@ -170,18 +185,31 @@ func (r *restorer) fill(ctx context.Context, v api.Volume, ref reference) error 
 		}
 	}}
 	began := time.Now()
-	err = r.cfg.Volumes.Fill(ctx, v.ID, func(ctx context.Context, to io.WriterAt) error {
+	kept := 0 // packs that an earlier attempt has written, perhaps on another server
+	resume := func(ctx context.Context, have api.Checksummer) bool {
+		kept = repo.Restored(backup.WithPatience(ctx, patience), content, have)
+		return kept > 0
+	}
+	err = r.cfg.Volumes.Fill(ctx, v.ID, resume, func(ctx context.Context, to io.WriterAt) error {
 		// Finding the backup takes time, in which somebody may have chosen another one.
 		if volumes, err := r.cfg.Volumes.List(ctx); err != nil {
 			return err
 		} else if !slices.ContainsFunc(volumes, func(now api.Volume) bool { return now.ID == v.ID && now.Source != nil && *now.Source == *v.Source }) {
 			return errors.New("the volume's source has changed")
 		}
-		return repo.Restore(backup.WithPatience(ctx, patience), content, to)
+		for i := kept; i < len(content.Packs); i++ {
+			r.filling.Store(&progress{v.ID, 100 * i / len(content.Packs)})
+			one := content
+			one.Packs = content.Packs[i : i+1]
+			if err := repo.Restore(backup.WithPatience(ctx, patience), one, to); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	if err == nil {
-		r.cfg.Log.Info("volume restored", "claim", claimOf(v), "backup", ref.backup, "taken", content.Taken,
-			"took", time.Since(began).Round(time.Millisecond))
+		r.cfg.Log.Info("volume restored", "claim", ref.namespace+"/"+ref.claim, "volume", v.ID, "backup", ref.backup, "taken", content.Taken,
+			"packs", len(content.Packs), "packsKept", kept, "took", time.Since(began).Round(time.Millisecond))
 	}
 	return err
 }

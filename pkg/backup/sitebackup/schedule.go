@@ -10,10 +10,10 @@ import (
 
 	"github.com/robfig/cron/v3"
 
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 )
 
@@ -146,7 +146,7 @@ func (s *Service) step(ctx context.Context, spec *settings.Backups, record *sche
 		*record = scheduleRecord{Location: at, Since: now, Rekeys: record.Rekeys}
 	}
 	switch {
-	case s.repair.Swap(false) || requested || plan.due(record.Began, now) || s.firstVolumesDue(ctx, record, now):
+	case s.extraRound.Swap(false) || requested || plan.due(record.Began, now) || s.firstVolumesDue(ctx, record, now):
 		record.Began, record.Saved, record.Done, *attempts = now, nil, false, backoff{}
 	case record.Done || !attempts.due():
 		return roundResult{}

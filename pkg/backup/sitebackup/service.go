@@ -29,7 +29,7 @@ import (
 // Volumes is the part of api.Site that backups use.
 type Volumes interface {
 	List(ctx context.Context) ([]api.Volume, error)
-	Fill(ctx context.Context, id string, write func(ctx context.Context, to io.WriterAt) error) error
+	Fill(ctx context.Context, id string, resume api.Resumer, write func(ctx context.Context, to io.WriterAt) error) error
 	Reset(ctx context.Context, id string, source *api.Source) error
 }
 
@@ -76,7 +76,13 @@ type Config struct {
 	// Reopen lets a volume without a current copy go on with the best copy in reach.
 	Reopen func(ctx context.Context, volume string) error
 
+	// Closed says why the site cannot trade, or returns nil.
+	Closed func(context.Context) error
+	// MixedVersions names a server that runs another version, or returns "".
+	MixedVersions func() string
+
 	Volumes Volumes
+	Swaps   Swaps
 	Claims  Claims
 	Servers Servers
 	KV      KV
@@ -95,10 +101,13 @@ type Service struct {
 	requests chan chan roundResult // for a backup now
 	views    viewServer
 
-	reading atomic.Pointer[string] // the backup that is being verified, which must not expire
-	repair  atomic.Bool            // set when a verification has found damage, to start a round
+	reading    atomic.Pointer[string]   // the backup that is being verified, which must not expire
+	extraRound atomic.Bool              // starts a round, after damage was found or a claim was restored
+	filling    atomic.Pointer[progress] // of the volume that is being filled
 
-	recovering sync.Mutex // held while the record of a recovery changes
+	recovering   sync.Mutex // held while the record of a recovery changes
+	replacing    sync.Mutex // held while the record of replacements changes; taken before recovering
+	wakeReplacer chan struct{}
 
 	mu     sync.Mutex
 	hub    *api.BackupHub
@@ -109,7 +118,7 @@ type Service struct {
 // New starts nothing.
 func New(cfg Config) *Service {
 	cfg.Log = cfg.Log.With("component", "backups")
-	s := &Service{cfg: cfg, requests: make(chan chan roundResult), views: viewServer{freeze: cfg.Freeze}}
+	s := &Service{cfg: cfg, requests: make(chan chan roundResult), wakeReplacer: make(chan struct{}, 1), views: viewServer{freeze: cfg.Freeze}}
 	s.budget.BytesPerSecond = s.bytesPerSecond
 	return s
 }
@@ -162,6 +171,7 @@ func (s *Service) Run(ctx context.Context, ready func()) error {
 		work.Go(func() { s.runSchedule(term) })
 		work.Go(func() { s.runReadBack(term) })
 		work.Go(func() { s.runRestores(term) })
+		work.Go(func() { s.runReplacements(term) })
 		work.Go(func() { s.runRecovery(term) })
 		s.awaitLead(ctx, false)
 		cancel()

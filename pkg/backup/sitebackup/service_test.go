@@ -17,11 +17,11 @@ import (
 	"filippo.io/age"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/slowtest"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
 // scenario starts with one backup of a volume on the server that does not lead.
@@ -210,23 +210,13 @@ func TestACronScheduleIsShiftedAndNotOverdueAtNight(t *testing.T) {
 
 func TestRestoreOneClaim(t *testing.T) {
 	scenario(t, func(s *site, ledger *volume) {
-		old, name := bytes.Clone(ledger.data), s.backups()[0].Name
+		name := s.backups()[0].Name
 		s.change(0, func() { ledger.data[0]++; ledger.Mounted = true })
 		must(s.T, s.servers["n2"].BackUpNow(s.Context()))
 		_, err := s.do(command.Request{Operation: command.Restore, Namespace: "shop", Claim: "ledger", To: "copy"})
 		must(s.T, err)
 		time.Sleep(5 * time.Second)
 		s.expectContent("pv-copy", ledger.data)
-
-		replace := command.Request{Operation: command.Restore, Namespace: "shop", Claim: "ledger", Backup: name}
-		if _, err := s.do(replace); err == nil || !strings.Contains(err.Error(), "in use") {
-			s.Errorf("a mounted claim: %v", err)
-		}
-		s.change(0, func() { ledger.Mounted = false })
-		_, err = s.do(replace)
-		must(s.T, err)
-		time.Sleep(5 * time.Second)
-		s.expectContent(ledger.ID, old)
 
 		forged := map[string]string{sitebackup.Annotation: strings.Repeat("0", 32) + "/1048576/" + name + "/shop/ledger/"}
 		if err := s.Create(s.Context(), "other", "stolen", "replicated", 0, forged); err == nil {
@@ -246,8 +236,9 @@ func TestADamagedBackupReplacesNothing(t *testing.T) {
 			data[len(data)-20]++
 			must(s.T, os.WriteFile(pack, data, 0o600))
 		}
-		if _, err := s.do(command.Request{Operation: command.Restore, Namespace: "shop", Claim: "ledger"}); err == nil {
-			s.Error("the restore is accepted")
+		s.change(0, func() { s.obstacle = api.ErrNoSpace })
+		if _, err := s.order(command.Request{Operation: command.Replace}); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+			s.Errorf("a restore over the claim's volume: %v", err)
 		}
 		_, err = s.do(command.Request{Operation: command.Restore, Namespace: "shop", Claim: "ledger", To: "copy"})
 		must(s.T, err)

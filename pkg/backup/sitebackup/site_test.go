@@ -19,10 +19,10 @@ import (
 	"filippo.io/age"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 	"github.com/atollhq/atoll/pkg/backup/sitebackup/repository"
 )
 
@@ -43,6 +43,8 @@ type site struct {
 	volumes   []*volume
 	unlisted  bool // the cache of volumes is empty
 	offline   bool
+	obstacle  error // to a swap
+	closed    error // why the site cannot trade
 	views     int
 	snapshots int
 }
@@ -92,7 +94,8 @@ func newSite(t *testing.T, dir string, key *age.X25519Identity) *site {
 			SiteKey:    func(context.Context) (*age.X25519Identity, error) { defer s.lock()(); return s.key, nil },
 			FormerKeys: func() ([]*age.X25519Identity, error) { defer s.lock()(); return s.former, nil },
 			Snapshot:   s.snapshot, Freeze: func(ctx context.Context, id string) (sitebackup.View, error) { return s.freeze(ctx, node, id) },
-			Volumes: s, Claims: s, KV: s, Servers: servers{s, &http.Client{Transport: transport}},
+			Closed: func(context.Context) error { defer s.lock()(); return s.closed }, MixedVersions: func() string { return "" },
+			Volumes: s, Swaps: s, Claims: s, KV: s, Servers: servers{s, &http.Client{Transport: transport}},
 			Directories: []string{dir}, CheckDirectory: s.checkDirectory,
 		})
 		s.servers[node], listeners[node+":80"] = service, pipeListener{t.Context(), make(chan net.Conn)}
@@ -235,12 +238,15 @@ type buffer []byte
 
 func (b buffer) WriteAt(p []byte, offset int64) (int, error) { return copy(b[offset:], p), nil }
 
-func (s *site) Fill(ctx context.Context, id string, write func(context.Context, io.WriterAt) error) error {
+func (s *site) Fill(ctx context.Context, id string, _ api.Resumer, write func(context.Context, io.WriterAt) error) error {
 	data := make(buffer, 1<<20)
 	if err := write(ctx, data); err != nil {
 		return err
 	}
 	defer s.lock()()
+	if !slices.ContainsFunc(s.volumes, func(v *volume) bool { return v.ID == id }) {
+		return api.ErrNotFound
+	}
 	v := s.find(id)
 	v.data, v.State, v.Filled = data, api.Healthy, time.Now()
 	return nil
@@ -256,7 +262,9 @@ func (s *site) Reset(_ context.Context, id string, source *api.Source) error {
 func (s *site) Bound(context.Context) (replicated, others []string, err error) {
 	defer s.lock()()
 	for _, v := range s.volumes {
-		replicated = append(replicated, "shop/"+v.Claim)
+		if v.Claim != "" {
+			replicated = append(replicated, "shop/"+v.Claim)
+		}
 	}
 	return replicated, []string{"shop/cache"}, nil
 }

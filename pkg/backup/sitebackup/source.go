@@ -85,26 +85,9 @@ func (s *Service) Resolve(ctx context.Context, claim api.Claim) (*api.Source, in
 
 // findClaim returns a claim's content from a named backup, or from the newest one that has the claim.
 func findClaim(ctx context.Context, repo *openRepository, ref reference) (reference, repository.Content, error) {
-	stream := repository.VolumeStream(ref.namespace, ref.claim)
-	var found *repository.Content
-	var err, unreadable error
-	if ref.backup != "" {
-		var b repository.Backup
-		b, err = repo.Read(ctx, ref.backup)
-		found = b.Content(stream)
-	} else {
-		err = repo.Walk(ctx, func(b repository.Backup, err error) bool {
-			ref.backup, found, unreadable = b.Name, b.Content(stream), err
-			return found == nil && err == nil
-		})
-	}
-	if err = errors.Join(err, unreadable); err != nil {
-		return ref, repository.Content{}, err
-	} else if found == nil {
-		return ref, repository.Content{}, remedy.Wrap(fmt.Errorf("%w of claim %s/%s", backup.ErrNoBackup, ref.namespace, ref.claim),
-			"`atoll backup list` shows what the backups hold")
-	}
-	return ref, *found, nil
+	name, content, err := repo.Find(ctx, ref.backup, repository.VolumeStream(ref.namespace, ref.claim))
+	ref.backup = name
+	return ref, content, err
 }
 
 // fits refuses content that is larger than the volume. A smaller file system grows when it is mounted.

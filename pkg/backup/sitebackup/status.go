@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/remedy"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
 const (
@@ -124,6 +124,7 @@ func (s *Service) assess() (problems, notes []error) {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
 	problems, notes = s.assessRestores(ctx)
+	notes = append(notes, s.replacementNotes(ctx)...)
 	st, err := s.state(ctx)
 	if err != nil {
 		return problems, append(notes, fmt.Errorf("the state of backups is not known: %w", err))
@@ -151,7 +152,7 @@ func (s *Service) assessRestores(ctx context.Context) (problems, notes []error) 
 	volumes, _ := s.cfg.Volumes.List(ctx) // the volumes report their own trouble
 	volumes = slices.DeleteFunc(volumes, func(v api.Volume) bool {
 		_, restored := restoredFrom(v)
-		return !v.Lost && (!restored || (v.State != api.Filling && time.Since(v.Filled) > restoredNoteFor))
+		return v.Claim == "" || (!v.Lost && (!restored || (v.State != api.Filling && time.Since(v.Filled) > restoredNoteFor)))
 	})
 	if len(volumes) == 0 {
 		return nil, nil

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
 const waitsForChoice = "which is newer than the survivor's copy; backups are paused until you choose"
@@ -198,10 +198,7 @@ func TestRestoringTheClaimByHandIsAChoice(t *testing.T) {
 	scenario(t, func(s *site, ledger *volume) {
 		contact, better, turnBack := s.fallBehind(ledger)
 		s.recover(survivor.Recovery{Contact: contact}, time.Minute, turnBack)
-		_, err := s.do(command.Request{Operation: command.Restore, Namespace: "shop", Claim: "ledger"})
-		must(s.T, err)
-		time.Sleep(time.Minute)
-		s.expectContent(ledger.ID, better)
+		s.expectContent(s.mustOrder(command.Request{Operation: command.Replace}).Volume, better)
 		s.expectRecoveryProblem("[]")
 	})
 }

@@ -15,9 +15,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/retry"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
 // The leader reads a volume from its owner. POST viewsPath+VOLUME freezes a view, which lives as long as that response

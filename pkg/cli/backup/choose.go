@@ -5,8 +5,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/survivor"
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
 )
 
 func (e Env) choose() *cli.Command {
@@ -34,7 +34,7 @@ func (e Env) choose() *cli.Command {
 			} else if !c.Bool("yes") {
 				return wrong(loss, "add --yes to do it")
 			}
-			if _, err := e.send(c, command.Request{Operation: command.Choose, Use: use}); err != nil {
+			if _, err := e.send(c.Context, command.Request{Operation: command.Choose, Use: use}); err != nil {
 				return err
 			}
 			_, err := fmt.Fprintln(e.Err, result)

@@ -82,15 +82,14 @@ func TestFetch(t *testing.T) {
 
 func TestMistakes(t *testing.T) {
 	for line, want := range map[string]string{
-		"restore ledger":                       "NAMESPACE/CLAIM",
-		"restore shop/ledger":                  "either --to NEW-CLAIM or --replace",
-		"restore --to x --replace shop/ledger": "either --to NEW-CLAIM or --replace",
-		"restore shop/ledger --replace":        "after the flags",
-		"restore --replace shop/ledger":        "add --yes",
-		"now shop/ledger":                      "unexpected argument",
-		"list -o xml":                          "table or json",
-		"list":                                 "on a server of the site",
-		"fetch site.atollsnap":                 "--key",
+		"restore ledger":                          "NAMESPACE/CLAIM",
+		"restore shop/ledger":                     "either --to NEW-CLAIM or --replace",
+		"restore --to x --replace shop/ledger":    "either --to NEW-CLAIM or --replace",
+		"restore shop/ledger --replace":           "after the flags",
+		"restore --backup= --replace shop/ledger": "--backup is empty",
+		"now shop/ledger":                         "unexpected argument",
+		"list":                                    "on a server of the site",
+		"fetch site.atollsnap":                    "--key",
 	} {
 		if out := run(t, strings.Fields(line)...); !strings.Contains(out, want) {
 			t.Errorf("%s prints %s", line, out)

@@ -98,7 +98,8 @@ func chooseRepository(ctx context.Context, dest contract.Destination, identities
 	case len(opened) > 1:
 		return key, wrong("the key opens several repositories: "+strings.Join(opened, ", "), "choose one with --repository ID")
 	case len(opened) == 0 && refusal == nil:
-		return key, remedy.Wrap(errors.New("the destination holds no backups"), "check snapshot-s3 or --dir, and --repository")
+		return key, remedy.Wrap(errors.New("the destination holds no backups"),
+			"check snapshot-s3 or --dir, and --repository; `atoll fleet site backups fetch --from` reads a hub's copy")
 	case len(opened) == 0:
 		return key, refusal
 	}

@@ -1,9 +1,7 @@
 package sessions
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -27,31 +25,25 @@ func (s *Service) prepareRecovery(ctx context.Context, r session.Request) (_ act
 	return func(ctx context.Context, conn *stream.Conn) (string, error) { return s.recover(ctx, conn, r) }, func() {}, nil
 }
 
-// recover takes the step, and then sends reports as Stdout for as long as the site works on a recovery. A step that
-// fails sends a survivor.Problem as Stderr, and the exit code 1.
+// recover takes the step, and then sends reports as Stdout for as long as the site works on a recovery.
 func (s *Service) recover(ctx context.Context, conn *stream.Conn, r session.Request) (outcome string, err error) {
 	if err := awaitStart(conn); err != nil {
 		return "", err
 	}
-	out := session.NewSender(conn)
-	send := func(kind session.Type, data []byte, err error) error {
-		return errors.Join(err, out.Copy(kind, bytes.NewReader(data)))
-	}
+	out := reporter{session.NewSender(conn)}
 	for step := r.Recovery; ; step = (survivor.Request{Alive: step.Alive}) {
 		report, err := s.cfg.Recover(ctx, step)
 		if err != nil {
-			data, failed := json.Marshal(survivor.ProblemOf(err))
-			return err.Error(), errors.Join(send(session.Stderr, data, failed), out.Send(session.Message{Type: session.Exit, Data: []byte{1}}))
+			return err.Error(), out.fail(err)
 		}
-		data, err := json.Marshal(report)
-		if err := send(session.Stdout, append(data, '\n'), err); err != nil {
+		if err := out.report(report); err != nil {
 			return "", err
 		}
 		if r.DryRun || !report.Quorum || report.Recovery == nil || report.Settled {
 			if outcome = "reported"; r.Recovery.Begin {
 				outcome = "restarting to recover"
 			}
-			return outcome, out.Send(session.Message{Type: session.Exit, Data: []byte{0}})
+			return outcome, out.exit(0)
 		}
 		select {
 		case <-conn.Done():

@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/contract/session"
 	"github.com/atollhq/atoll/internal/contract/survivor"
 	"github.com/atollhq/atoll/internal/remedy"
@@ -55,6 +56,8 @@ type Config struct {
 	Reboot func() (argv []string, err error)
 	// Recover takes a step of a recovery from quorum loss. It is nil on a node without a datastore.
 	Recover func(context.Context, survivor.Request) (survivor.Report, error)
+	// Backups runs a command of `atoll backup`.
+	Backups func(context.Context, command.Request) (command.Response, error)
 	// Shell returns root's shell and home directory.
 	Shell func() (path, home string)
 	Audit func(event string, facts ...any)
@@ -137,7 +140,7 @@ func (s *Service) handle(w http.ResponseWriter, r *http.Request, next func(http.
 		err = refusal(http.StatusTooManyRequests, err)
 	} else {
 		defer leave()
-		if err = s.checkReach(request.Kind); err == nil {
+		if err = s.checkReach(request); err == nil {
 			err = next(w, r.WithContext(ctx), request)
 		}
 	}
@@ -151,12 +154,17 @@ func (s *Service) audit(event string, r session.Request, more ...any) {
 	s.cfg.Audit(event, slices.Concat([]any{"user", r.User}, r.Facts(), more)...)
 }
 
-func (s *Service) checkReach(kind session.Kind) error {
-	if s.cfg.Reach == "admin" || s.cfg.Reach == kind.Role() {
+func (s *Service) checkReach(r session.Request) error {
+	roles := []string{"viewer", "operator", "admin"}
+	if slices.Index(roles, s.cfg.Reach) >= slices.Index(roles, r.Role()) {
 		return nil
 	}
+	what := string(r.Kind)
+	if r.Kind == session.Backups {
+		what = "request for backups"
+	}
 	return refusal(http.StatusForbidden, remedy.Wrap(
-		fmt.Errorf("a %s needs the role %s, and hub-reach on %s is %s", kind, kind.Role(), s.cfg.Node, s.cfg.Reach),
+		fmt.Errorf("a %s needs the role %s, and hub-reach on %s is %s", what, r.Role(), s.cfg.Node, s.cfg.Reach),
 		"only somebody with root on the site's servers can raise hub-reach"))
 }
 
@@ -243,6 +251,9 @@ func (s *Service) prepare(ctx context.Context, r session.Request) (_ action, dis
 		return nil, nil, refusal(http.StatusBadGateway, fmt.Errorf("this is node %s, not %s", s.cfg.Node, r.Node))
 	case r.Kind == session.Tunnel:
 		return s.prepareTunnel(ctx, r)
+	case r.Kind == session.Backups, r.Kind == session.Restore:
+		// They need no entry in the allow list: with the same hub-reach, the hub may delete the claim.
+		return func(ctx context.Context, conn *stream.Conn) (string, error) { return s.backups(ctx, conn, r) }, func() {}, nil
 	case !s.cfg.Allow.Allows(r.Kind):
 		return nil, nil, s.notAllowed(string(r.Kind))
 	case r.Kind == session.Recover:

@@ -151,8 +151,8 @@ func (s *Service) Facts(ctx context.Context) trade.Facts {
 	listing.Go(func() { f.VirtualIP.Refused = s.refusedVirtualIP(ctx, m.Settings()) })
 	m.askServers(ctx, &f)
 	listing.Wait()
-	if t := m.Turn(); t.Operation == operation.Migration {
-		f.MigratingOn = t.Node
+	if t := m.Turn(); t.Operation == operation.Migration || t.Operation == operation.Restore {
+		f.MigratingOn, f.Restoring = t.Node, t.Operation == operation.Restore
 	}
 	f.PodNetwork, f.NodesDown = m.podNetwork(f), m.nodesDown(f)
 	if read := s.released.Load(); read != nil && !f.NoQuorum && f.WantsReleases() {

@@ -114,12 +114,12 @@ func (s *Site) UpgradeGate(ctx context.Context, noSpare string) string {
 	return operation.Decide(operation.Upgrade, f, 0).Reason
 }
 
-// MigrationGate says why this server may not stop an app to move its claim, or returns "". The window and the hold do
-// not count, because they bind only a migration that the fleet has ordered.
-func (s *Site) MigrationGate(ctx context.Context) string {
-	f := s.underWay(ctx, operation.Migration, s.Node)
+// SwapGate says why this server may not stop an app to move its claim, for a migration or a restore, or returns "". The
+// window and the hold do not count, because they bind only a migration that the fleet has ordered.
+func (s *Site) SwapGate(ctx context.Context, op operation.Name) string {
+	f := s.underWay(ctx, op, s.Node)
 	f[operation.Battery], f[operation.Run] = s.PowerGate(), s.runOn(ctx, "")
-	return operation.Decide(operation.Migration, f, 0).Reason
+	return operation.Decide(op, f, 0).Reason
 }
 
 // ManualUpgrade decides on the next node of `atoll upgrade`.

@@ -139,6 +139,7 @@ const (
 	OpScrub   Operation = "scrub"   // verify and repair all copies of Volume now
 	OpFreeze  Operation = "freeze"  // freeze a view of Volume; OpRead and OpChecksums follow
 	OpImport  Operation = "import"  // empty Volume; OpWrite and OpCommit follow
+	OpResume  Operation = "resume"  // OpImport that keeps the content; the replicator of 0.6 refuses it
 	OpExamine Operation = "examine" // say whether the mounted volumes make progress
 )
 

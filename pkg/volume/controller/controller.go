@@ -90,6 +90,8 @@ type Config struct {
 	CopyTree     func(ctx context.Context, from, to string, stop func() error) error
 	Turns        migrate.Turns
 	LocateVolume func(*corev1.PersistentVolume) string
+	// RestoreTurns is the turn that Swap takes.
+	RestoreTurns migrate.Turns
 	// Admit may keep a claim from a new or a larger volume.
 	Admit claims.Admission
 }
@@ -112,6 +114,7 @@ type Controller struct {
 	noDriver    atomic.Bool                         // the host cannot mount volumes
 	ungrown     sync.Map                            // IDs of volumes whose file system could not grow while it was mounted
 	credentials atomic.Pointer[control.Credentials] // once the controller is active
+	migrator    atomic.Pointer[migrate.Migrator]    // as credentials
 	admitting   sync.Mutex                          // from checking the room for a volume until it is recorded
 
 	mu        sync.Mutex
@@ -277,6 +280,7 @@ func (c *Controller) serve(ctx context.Context, workers *sync.WaitGroup) error {
 		Objects: c.objects, Node: c.cfg.Node, Client: c.cfg.Client, Events: recorder, Site: c,
 		Copy: c.cfg.CopyTree, Turns: c.cfg.Turns, LocateVolume: c.cfg.LocateVolume, Log: c.log,
 	}
+	c.migrator.Store(migrator)
 	site := &siteLoop{Controller: c, events: recorder, workers: workers}
 	repeat := func(wake <-chan struct{}, pass func(context.Context)) {
 		workers.Go(func() {

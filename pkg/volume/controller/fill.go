@@ -16,8 +16,12 @@ import (
 	"github.com/atollhq/atoll/pkg/volume/supervisor"
 )
 
-// fillPause follows a failed attempt, which may have written gigabytes.
-const fillPause = 10 * time.Second
+const (
+	// fillPause follows a failed attempt, which may have written gigabytes.
+	fillPause = 10 * time.Second
+	// resumePatience is how long a fill waits for this node's copy to be current, before it starts over without that copy.
+	resumePatience = 5 * time.Minute
+)
 
 // Freeze returns a frozen view of a volume that this node owns. Errors: api.ErrNotFound, control.ErrNotOwner.
 func (c *Controller) Freeze(ctx context.Context, id string) (*supervisor.View, error) {
@@ -32,10 +36,14 @@ func (c *Controller) Freeze(ctx context.Context, id string) (*supervisor.View, e
 }
 
 // Fill implements api.Site.
-func (c *Controller) Fill(ctx context.Context, id string, write func(ctx context.Context, to io.WriterAt) error) error {
+func (c *Controller) Fill(ctx context.Context, id string, resume api.Resumer, write func(ctx context.Context, to io.WriterAt) error) error {
 	// The backup of a volume that was never mounted is all zeros, and such a volume still needs a file system.
 	var content atomic.Bool
-	return c.fill(ctx, id, 0, content.Load, func(ctx context.Context, to io.WriterAt) error {
+	watched := func(ctx context.Context, have api.Checksummer) bool {
+		content.Store(resume(ctx, have))
+		return content.Load()
+	}
+	return c.fill(ctx, id, 0, content.Load, watched, func(ctx context.Context, to io.WriterAt) error {
 		return write(ctx, watchedWriter{to, &content})
 	})
 }
@@ -52,7 +60,7 @@ func (w watchedWriter) WriteAt(p []byte, offset int64) (int, error) {
 	return w.WriterAt.WriteAt(p, offset)
 }
 
-func (c *Controller) fill(ctx context.Context, id string, minSizeBytes int64, formatted func() bool, write func(context.Context, io.WriterAt) error) error {
+func (c *Controller) fill(ctx context.Context, id string, minSizeBytes int64, formatted func() bool, resume api.Resumer, write func(context.Context, io.WriterAt) error) error {
 	unlock, err := c.locks.lock(ctx, id)
 	if err != nil {
 		return err
@@ -71,12 +79,20 @@ func (c *Controller) fill(ctx context.Context, id string, minSizeBytes int64, fo
 	c.setFailure(e.Record.ID, nil)
 	ctx, cancel := c.whileOwner(ctx, e)
 	defer cancel()
-	var writer string
-	err = c.replicator.Import(ctx, e.Record.ID, func(ctx context.Context, to io.WriterAt) error {
+	begin := c.replicator.Import
+	writer, resumes := c.resumable(ctx, e, resume)
+	if resumes {
+		begin = c.replicator.Resume
+	}
+	err = begin(ctx, e.Record.ID, func(ctx context.Context, to io.WriterAt) error {
 		open, err := c.catalog.Read(ctx, id)
-		if writer = open.Record.Writer; err != nil {
+		if err != nil {
 			return err
 		}
+		if resumes && open.Record.Writer != writer { // another engine may have emptied what resume has seen
+			return record.ErrConflict
+		}
+		writer = open.Record.Writer
 		return write(ctx, to)
 	})
 	if err == nil {
@@ -95,6 +111,24 @@ func (c *Controller) fill(ctx context.Context, id string, minSizeBytes int64, fo
 		c.setFailure(e.Record.ID, err)
 	}
 	return err
+}
+
+// resumable shows resume what an earlier attempt has written, and returns the engine that had the volume then. It needs
+// a copy on this node. Every failure means starting over, which is always right.
+func (c *Controller) resumable(ctx context.Context, e catalog.Entry, resume api.Resumer) (writer string, ok bool) {
+	if resume == nil || !e.Record.Placed(c.cfg.Node) || c.replicator.State().Outdated {
+		return "", false
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	waiting := time.AfterFunc(resumePatience, cancel)
+	view, err := c.replicator.Freeze(ctx, e.Record.ID)
+	if waiting.Stop(); err != nil {
+		return "", false
+	}
+	defer view.Close()
+	open, err := c.catalog.Read(ctx, e.ID)
+	return open.Record.Writer, err == nil && resume(ctx, view)
 }
 
 // whileOwner returns a context that ends when the volume is deleted, reset or given to another node.
@@ -146,7 +180,7 @@ func (c *Controller) clone(ctx context.Context, id string, source catalog.Entry)
 	}
 	defer view.Close()
 	// The source may have grown since the new volume was recorded.
-	return c.fill(ctx, id, view.Size(), func() bool { return source.Record.Formatted }, func(ctx context.Context, to io.WriterAt) error {
+	return c.fill(ctx, id, view.Size(), func() bool { return source.Record.Formatted }, nil, func(ctx context.Context, to io.WriterAt) error {
 		return copyBlocks(ctx, view, to)
 	})
 }

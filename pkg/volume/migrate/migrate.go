@@ -13,6 +13,8 @@
 // Each pass derives the step from those objects, so a crash repeats one step at most. If the copy fails, step 4 binds the
 // claim to the old volume again. Removing the annotation before step 2 withdraws the request. The old directory is
 // never changed.
+//
+// Swap takes the same steps between two replicated volumes, for a restore.
 package migrate
 
 import (
@@ -183,7 +185,8 @@ func (m *Migrator) carryOut(ctx context.Context, old *corev1.PersistentVolume, p
 // failure is an error that another attempt would meet again.
 type failure struct{ error }
 
-func (f failure) Unwrap() error { return f.error }
+func (f failure) Unwrap() error      { return f.error }
+func (failure) Is(target error) bool { return target == api.ErrInvalid }
 
 func (m *Migrator) fail(ctx context.Context, name string, cause error) (*corev1.PersistentVolume, error) {
 	old, err := m.editVolume(ctx, name, func(pv *corev1.PersistentVolume) { pv.Annotations[Failed] = api.Sentence(cause) })
@@ -205,7 +208,7 @@ func decodePlan(old *corev1.PersistentVolume) (p plan, err error) {
 	return p, nil
 }
 
-// begin checks the request and saves the plan. From then on no reclaim policy deletes the old directory.
+// begin checks the request and saves the plan.
 func (m *Migrator) begin(ctx context.Context, old *corev1.PersistentVolume) (*corev1.PersistentVolume, error) {
 	p, err := m.plan(ctx, old)
 	if cause, ok := errors.AsType[failure](err); ok {
@@ -213,12 +216,17 @@ func (m *Migrator) begin(ctx context.Context, old *corev1.PersistentVolume) (*co
 	} else if err != nil {
 		return nil, err
 	}
+	return m.savePlan(ctx, old.Name, p)
+}
+
+// savePlan also keeps the reclaim policy from deleting the old volume's data.
+func (m *Migrator) savePlan(ctx context.Context, old string, p plan) (*corev1.PersistentVolume, error) {
 	text, err := format.Marshal(p)
 	if err != nil {
 		return nil, err
 	}
-	return m.editVolume(ctx, old.Name, func(pv *corev1.PersistentVolume) {
-		pv.Annotations[claims.MigrationPlan] = string(text)
+	return m.editVolume(ctx, old, func(pv *corev1.PersistentVolume) {
+		metav1.SetMetaDataAnnotation(&pv.ObjectMeta, claims.MigrationPlan, string(text))
 		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	})
 }
@@ -246,14 +254,8 @@ func (m *Migrator) plan(ctx context.Context, old *corev1.PersistentVolume) (p pl
 	if err := m.checkQuotas(ctx, p); err != nil {
 		return p, err
 	}
-	pods, err := m.podsOf(ctx, p.Claim)
-	if err != nil {
+	if err := m.checkPods(ctx, p.Claim); err != nil {
 		return p, err
-	}
-	for _, pod := range pods {
-		if metav1.GetControllerOf(&pod) == nil || slices.ContainsFunc(p.Claim.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == pod.UID }) {
-			return p, failure{remedy.Wrap(fmt.Errorf("pod %s uses the claim, and nothing would start it again with that claim", pod.Name), "delete the pod first")}
-		}
 	}
 	bytes, entries, err := copytree.Measure(m.LocateVolume(old))
 	if err == nil {
@@ -265,6 +267,17 @@ func (m *Migrator) plan(ctx context.Context, old *corev1.PersistentVolume) (p pl
 	// The time keeps a second attempt apart from a first one whose volume is still being deleted.
 	p.Spec.ID = fmt.Sprintf("migrated-%s-%d", p.Claim.UID, time.Now().Unix())
 	return p, nil
+}
+
+// checkPods refuses a claim whose pods would not come back.
+func (m *Migrator) checkPods(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
+	pods, err := m.podsOf(ctx, claim)
+	for _, pod := range pods {
+		if metav1.GetControllerOf(&pod) == nil || slices.ContainsFunc(claim.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == pod.UID }) {
+			return failure{remedy.Wrap(fmt.Errorf("pod %s uses the claim, and nothing would start it again with that claim", pod.Name), "delete the pod first")}
+		}
+	}
+	return err
 }
 
 // sized leaves at least a third of the new volume for ext4 and for growth. local-path enforces no size, so a directory can

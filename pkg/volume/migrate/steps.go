@@ -59,12 +59,17 @@ func (m *Migrator) fill(ctx context.Context, old *corev1.PersistentVolume, p pla
 	if err != nil {
 		return err
 	}
+	return m.commit(ctx, volume, p)
+}
+
+// commit creates the new PersistentVolume, reserved for the claim's name.
+func (m *Migrator) commit(ctx context.Context, volume api.Volume, p plan) error {
 	pv := claims.VolumeObject(volume, p.Claim, p.Class)
 	pv.Spec.ClaimRef.UID = ""
 	if p.Policy == corev1.PersistentVolumeReclaimRetain {
 		pv.Spec.PersistentVolumeReclaimPolicy, pv.Finalizers = p.Policy, nil
 	}
-	_, err = m.Client.CoreV1().PersistentVolumes().Create(ctx, pv, metav1.CreateOptions{})
+	_, err := m.Client.CoreV1().PersistentVolumes().Create(ctx, pv, metav1.CreateOptions{})
 	return err
 }
 

@@ -54,7 +54,7 @@ func (r *replicator) serve(ctx context.Context, conn *control.Conn) {
 		}
 	case control.OpAttach:
 		err = r.attach(conn, request)
-	case control.OpFreeze, control.OpImport, control.OpScrub:
+	case control.OpFreeze, control.OpImport, control.OpResume, control.OpScrub:
 		err = r.transfer(ctx, conn, request)
 	case control.OpExamine:
 		reply.Trouble = r.volumeTrouble()

@@ -15,7 +15,7 @@ import (
 
 // transfer serves a view, an import or a scrub. Its result is the connection's last reply.
 func (r *replicator) transfer(ctx context.Context, conn *control.Conn, request control.Request) error {
-	importing := request.Operation == control.OpImport
+	importing := request.Operation == control.OpImport || request.Operation == control.OpResume
 	r.mu.Lock()
 	e, err := r.engineOf(request.Volume, importing)
 	if err != nil {
@@ -33,6 +33,11 @@ func (r *replicator) transfer(ctx context.Context, conn *control.Conn, request c
 		r.notify()
 	}()
 
+	if request.Operation == control.OpImport {
+		if err := e.Discard(0, e.Size()); err != nil {
+			return fmt.Errorf("empty the volume: %w", err)
+		}
+	}
 	if importing {
 		return fill(conn, e)
 	}
@@ -121,9 +126,6 @@ func answer(view *store.View, request control.Request, data []byte) ([]byte, err
 
 // fill ends at the first error, so that an import with a lost write cannot be committed.
 func fill(conn *control.Conn, e *running) error {
-	if err := e.Discard(0, e.Size()); err != nil {
-		return fmt.Errorf("empty the volume: %w", err)
-	}
 	for {
 		var request control.Request
 		if err := conn.Send(control.Reply{SizeBytes: e.Size()}, nil); err != nil {

@@ -66,7 +66,16 @@ func (v *View) Checksums(firstBlock int64, out []uint64) error {
 // order and concurrently; offsets and lengths are multiples of 4096, and blocks of zeros take no space.
 // Errors: control.ErrInUse if the volume is attached.
 func (s *Supervisor) Import(ctx context.Context, volume string, write func(ctx context.Context, to io.WriterAt) error) error {
-	c, _, err := s.openVolume(ctx, control.Request{Operation: control.OpImport, Volume: volume})
+	return s.fill(ctx, control.OpImport, volume, write)
+}
+
+// Resume is Import without emptying the volume.
+func (s *Supervisor) Resume(ctx context.Context, volume string, write func(ctx context.Context, to io.WriterAt) error) error {
+	return s.fill(ctx, control.OpResume, volume, write)
+}
+
+func (s *Supervisor) fill(ctx context.Context, operation control.Operation, volume string, write func(context.Context, io.WriterAt) error) error {
+	c, _, err := s.openVolume(ctx, control.Request{Operation: operation, Volume: volume})
 	if err == nil {
 		defer c.Close()
 		err = write(ctx, importer{c})

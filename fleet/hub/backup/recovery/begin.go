@@ -137,7 +137,7 @@ func (s *Service) draft(ctx context.Context, name, by string, last *record, q hu
 	case underWay && last.Phase != hubapi.WaitingForNodes && home.connected: // the nodes are there already
 	case newNodes && home.connected:
 		return nil, refuse(fmt.Errorf("%s is connected, so it has no need of blank nodes", name),
-			"switch off its old nodes first; to restore a single volume, run `atoll backup restore` at the site")
+			"switch off its old nodes first; to restore a single volume, run `atoll fleet site backups restore`")
 	case newNodes:
 		r.Phase, r.OldKey, r.OldSettings = hubapi.WaitingForNodes, home.key, cmp.Or(r.OldSettings, home.settings)
 		r.OldCapability = home.capability

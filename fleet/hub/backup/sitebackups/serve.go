@@ -24,13 +24,20 @@ var (
 
 // ServeSite answers an authenticated site below wire.PathBackups. internal/contract/backup/DESIGN.md lists the routes.
 func (s *Store) ServeSite(w http.ResponseWriter, r *http.Request, caller string) {
-	if err := s.serveSite(w, r, caller); err != nil {
+	site, name, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, wire.PathBackups), "/")
+	if err := s.serve(w, r, caller, site, name); err != nil {
 		s.writeProblem(w, r, caller, err)
 	}
 }
 
-func (s *Store) serveSite(w http.ResponseWriter, r *http.Request, caller string) error {
-	site, name, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, wire.PathBackups), "/")
+// ServeReader answers a GET of a user who may read the site's encrypted objects. Without a name, it lists them.
+func (s *Store) ServeReader(w http.ResponseWriter, r *http.Request, site, name string) {
+	if err := s.serve(w, r, site, site, name); err != nil {
+		s.writeProblem(w, r, site, err)
+	}
+}
+
+func (s *Store) serve(w http.ResponseWriter, r *http.Request, caller, site, name string) error {
 	listing := name == "" && r.Method == http.MethodGet
 	if !wire.ValidName(site) || (!listing && !backup.ValidName(name)) {
 		return fmt.Errorf("%w: the path names no backup object", errRequest)

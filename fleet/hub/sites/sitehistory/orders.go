@@ -1,12 +1,14 @@
 package sitehistory
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/timeline"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 )
 
 // phrases has the audit events that belong on a site's timeline. Every viewer of the site reads them, so they name no
@@ -25,6 +27,27 @@ var phrases = map[string]string{
 // sessionPhrases has the kinds of the event session.open. Tunnels change nothing, and a program may open many.
 var sessionPhrases = map[string]string{"shell": "shell opened", "reboot": "reboot ordered", "recover": "quorum recovery ordered"}
 
+// backupPhrase describes a session that changes a site's backups or claims. The session has checked the names.
+func backupPhrase(fact map[string]string) string {
+	from := "the newest backup"
+	if fact["backup"] != "" {
+		from = "backup " + fact["backup"]
+	}
+	switch fact["operation"] {
+	case command.Now:
+		return "backup ordered"
+	case command.Replace:
+		return "restore of claim " + fact["claim"] + " from " + from + " ordered"
+	case command.Restore:
+		return "restore of claim " + fact["claim"] + " from " + from + " into the new claim " + fact["to"] + " ordered"
+	case command.Undo:
+		return "undo of the restore of claim " + fact["claim"] + " ordered"
+	case command.Discard:
+		return "deletion of the former content of claim " + fact["claim"] + " ordered"
+	}
+	return ""
+}
+
 // Audited is an auth.Recorder.
 func (s *Service) Audited(event, user string, facts ...any) {
 	text, listed := phrases[event]
@@ -36,7 +59,7 @@ func (s *Service) Audited(event, user string, facts ...any) {
 		fact[fmt.Sprint(facts[i])] = fmt.Sprint(facts[i+1])
 	}
 	if !listed {
-		text = sessionPhrases[fact["kind"]]
+		text = cmp.Or(sessionPhrases[fact["kind"]], backupPhrase(fact))
 	}
 	if text == "" || fact["site"] == "" || fact["dryRun"] == "true" || fact["begin"] == "false" {
 		return

@@ -153,13 +153,23 @@ type Site interface {
 	Delete(ctx context.Context, id string) error
 	// Fill moves a Filling volume to this node, empties it and calls write. When write returns nil, the content is
 	// flushed and the volume may be mounted. After an error or a crash the volume is still Filling.
-	// Offsets and lengths are multiples of 4096, and what is not written reads as zeros.
-	Fill(ctx context.Context, id string, write func(ctx context.Context, to io.WriterAt) error) error
+	// Offsets and lengths are multiples of 4096, and what is not written reads as zeros. resume may keep what an earlier
+	// attempt has written.
+	Fill(ctx context.Context, id string, resume Resumer, write func(ctx context.Context, to io.WriterAt) error) error
 	// Reset gives a volume whose data is lost new copies, which are empty or come from source, under the same ID and
 	// claim. Old copies that turn up later stay on their disks. Errors: ErrNotFound, ErrNoSpace, and ErrInUse while a
 	// volume that is not Lost is mounted on a live node.
 	Reset(ctx context.Context, id string, source *Source) error
 }
+
+// Checksummer tells the blocks of a volume apart without reading them.
+type Checksummer interface {
+	// Checksums fills sums from the block number first on. A block has 4096 bytes, and one of zeros the checksum 0.
+	Checksums(first int64, sums []uint64) error
+}
+
+// Resumer looks at a volume before it is filled. If it is called and returns true, the volume is not emptied.
+type Resumer func(ctx context.Context, have Checksummer) bool
 
 // Claim is a PersistentVolumeClaim that is about to be provisioned.
 type Claim struct {

@@ -61,6 +61,11 @@ func (r *Repository) fetchHead(ctx context.Context, object string) (head []byte,
 
 // resolve stacks the layers and passes the resulting checksums to visit, window by window. It sets the layers' counts.
 func (r *Repository) resolve(ctx context.Context, layers []layer, blocks int64, visit func(first int64, sums []uint64) error) error {
+	return r.resolveDeciders(ctx, layers, blocks, func(first int64, sums []uint64, _ []int32) error { return visit(first, sums) })
+}
+
+// resolveDeciders also passes, for each block, the number of the last layer that changes it. The first layer is 1.
+func (r *Repository) resolveDeciders(ctx context.Context, layers []layer, blocks int64, visit func(first int64, sums []uint64, deciders []int32) error) error {
 	next := make([]int64, len(layers)) // the lowest block of each layer that is still to come
 	for i := range layers {
 		next[i], layers[i].decides, layers[i].liveBlocks = layers[i].first, 0, 0
@@ -89,7 +94,7 @@ func (r *Repository) resolve(ctx context.Context, layers []layer, blocks int64, 
 				}
 			}
 		}
-		if err := cmp.Or(ctx.Err(), visit(first, sums)); err != nil {
+		if err := cmp.Or(ctx.Err(), visit(first, sums, deciders)); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/atollhq/atoll/internal/contract/backup"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -48,8 +49,8 @@ type Content struct {
 
 // Names of streams.
 const (
-	SnapshotStream   = "snapshot"
-	AttachmentStream = "attachment"
+	SnapshotStream   = command.SnapshotPart
+	AttachmentStream = command.AttachmentPart
 )
 
 // VolumeStream is keyed by the claim, so that backups stay incremental when a claim gets a new volume.

@@ -128,6 +128,30 @@ func (r *Repository) Walk(ctx context.Context, visit func(Backup, error) bool) e
 	return err
 }
 
+// Find returns a claim's content from the named backup, or without a name from the newest backup that has it. It does
+// not pass over a damaged backup. Errors: ErrNoBackup, ErrDamaged.
+func (r *Repository) Find(ctx context.Context, name, stream string) (backupName string, c Content, err error) {
+	var found *Content
+	var unreadable error
+	if name != "" {
+		var b Backup
+		b, err = r.Read(ctx, name)
+		found = b.Content(stream)
+	} else {
+		err = r.Walk(ctx, func(b Backup, err error) bool {
+			name, found, unreadable = b.Name, b.Content(stream), err
+			return found == nil && err == nil
+		})
+	}
+	if err = errors.Join(err, unreadable); err != nil {
+		return name, c, err
+	} else if found == nil {
+		return name, c, remedy.Wrap(fmt.Errorf("%w of claim %s", backup.ErrNoBackup, Content{Stream: stream}.Part().Name),
+			"`atoll backup list` shows what the backups hold")
+	}
+	return name, *found, nil
+}
+
 // Newest returns the newest backup that was not made after notAfter, which may be zero. It fails at a damaged backup
 // and does not silently take an older one, unless the damaged one is named for a time after notAfter.
 // Errors: ErrNoBackup, ErrDamaged.

@@ -1,4 +1,5 @@
-// Package command carries requests about backups from the command line to a server, and from there to the leader.
+// Package command carries requests about backups from the command line to a server, also through the hub, and from there
+// to the leader.
 package command
 
 import (
@@ -25,9 +26,14 @@ const (
 	Now     = "now"
 	List    = "list"
 	Verify  = "verify"
-	Restore = "restore"
-	Open    = "open"   // api.Backups.Open
-	Choose  = "choose" // between a survivor's copies and a newer backup
+	Restore = "restore" // into a new claim
+	Open    = "open"    // api.Backups.Open
+	Choose  = "choose"  // between a survivor's copies and a newer backup
+
+	Replace  = "replace"  // begins a Replacement with a backup
+	Undo     = "undo"     // cancels a claim's Replacement, or begins one with the content that the last has set aside
+	Discard  = "discard"  // deletes what the Replacements of a claim have set aside
+	Restores = "restores" // lists the Replacements
 )
 
 // Request is one operation with its arguments.
@@ -35,11 +41,17 @@ type Request struct {
 	Operation string `json:"operation"`
 	Backup    string `json:"backup,omitempty"` // empty is the newest
 
-	// Restore: the claim in the backup, and a new claim in its namespace. Without To, the claim's content is replaced.
+	// The claim. Restore creates the claim To in its namespace.
 	Namespace string `json:"namespace,omitempty"`
 	Claim     string `json:"claim,omitempty"`
 	To        string `json:"to,omitempty"`
 	Class     string `json:"class,omitempty"` // of To
+
+	// ID is the caller's name for a new Replacement, which makes the request repeatable. For Restores it selects one.
+	ID string `json:"id,omitempty"`
+	// Of is the ID of the Replacement that Undo is meant for, as a dry run has found it.
+	Of     string `json:"of,omitempty"`
+	DryRun bool   `json:"dryRun,omitempty"`
 
 	// Choose.
 	Use survivor.Choice `json:"use,omitempty"`
@@ -52,9 +64,10 @@ type Request struct {
 
 // Response is the result of an operation.
 type Response struct {
-	Backups  []Backup            `json:"backups,omitempty"` // newest first
-	Contents *api.BackupContents `json:"contents,omitempty"`
-	Problem  *api.Problem        `json:"problem,omitempty"` // the operation failed
+	Backups      []Backup            `json:"backups,omitempty"` // newest first
+	Replacements []Replacement       `json:"replacements,omitempty"`
+	Contents     *api.BackupContents `json:"contents,omitempty"`
+	Problem      *api.Problem        `json:"problem,omitempty"` // the operation failed
 }
 
 // Backup is what `atoll backup list -o json` prints. Its fields are a promise.
@@ -65,6 +78,12 @@ type Backup struct {
 	// Problem says why the backup cannot be read.
 	Problem string `json:"problem,omitempty"`
 }
+
+// The names of the parts that are no claims.
+const (
+	SnapshotPart   = "snapshot"
+	AttachmentPart = "attachment"
+)
 
 // Part is a claim, the site's snapshot, or the objects that the fleet agent has exported.
 type Part struct {

@@ -1,13 +1,10 @@
-package backup
+package backupcli
 
 import (
-	"flag"
 	"strings"
 	"testing"
 
-	"github.com/urfave/cli/v2"
-
-	"github.com/atollhq/atoll/pkg/backup/sitebackup/command"
+	"github.com/atollhq/atoll/internal/contract/backup/command"
 )
 
 func TestPartsHaveNamesForPeopleOnlyInTheTable(t *testing.T) {
@@ -17,9 +14,7 @@ func TestPartsHaveNamesForPeopleOnlyInTheTable(t *testing.T) {
 		"json":  {`"shop/attachment"`, `"snapshot"`, `"attachment"`},
 	} {
 		var out strings.Builder
-		flags := flag.NewFlagSet("list", flag.ContinueOnError)
-		flags.String("output", format, "")
-		if err := (Env{Out: &out}).print(cli.NewContext(nil, flags, nil), backups); err != nil {
+		if err := (Env{Out: &out}).Print(format, backups); err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range names {
