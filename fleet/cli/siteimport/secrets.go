@@ -80,7 +80,7 @@ func (s *Secrets) FromCSV(sites []inventory.Site) (items []hubapi.SecretVariable
 			problem := inventory.Problem{Line: cell.Line, Column: cell.Column}
 			switch {
 			case reported[name]:
-			case !slices.Contains(known, name) && !isTeams(s.fleet, name):
+			case !slices.Contains(known, name) && !teamReads(s.fleet, name):
 				reported[name] = true
 				problem.Text, problem.Try = "no app declares this variable as a secret", "declare it in an app.yaml with `type: secret`, or delete the column"
 				if near := config.Nearest(name, known); near != "" {
@@ -91,6 +91,8 @@ func (s *Secrets) FromCSV(sites []inventory.Site) (items []hubapi.SecretVariable
 				problem.Text, problem.Try = "another column sets the same variable", "keep one of them"
 			case set && !secrets.IsEncryptedVariable(given.Value):
 				problem.Text, problem.Try = fmt.Sprintf("%s:%d sets it in clear text", given.File, given.Line), "remove it there"
+			case overridden(s.fleet, site, name):
+				problem.Text, problem.Try = "would reach no app, because the site has a value for each", "name the column secret:APP."+name
 			case len(cell.Text) > secrets.MaxVariableBytes:
 				problem.Text, problem.Try = fmt.Sprintf("has more than %d KiB", secrets.MaxVariableBytes>>10), "look for a stray quote, or split the secret"
 			default:
@@ -232,8 +234,22 @@ func secretNames(fleet *repo.Fleet) (names []string) {
 	return slices.Compact(names)
 }
 
-// isTeams reports whether a name is APP.NAME for a variable that a team may read.
-func isTeams(fleet *repo.Fleet, name string) bool {
-	_, variable, _ := strings.Cut(name, ".")
+// overridden reports whether a site has an APP.NAME for every app that could read a variable. A new key would then seem
+// to be in use while the old one is.
+func overridden(fleet *repo.Fleet, site *repo.Site, name string) bool {
+	found := false
+	for _, app := range fleet.Apps {
+		if app.Variables[name].Secret {
+			if _, found = site.Variables[app.Name+"."+name]; !found {
+				return false
+			}
+		}
+	}
+	return found && !teamReads(fleet, name)
+}
+
+// teamReads reports whether a team may read a variable, which is NAME or APP.NAME.
+func teamReads(fleet *repo.Fleet, name string) bool {
+	variable := name[strings.IndexByte(name, '.')+1:]
 	return slices.ContainsFunc(fleet.Teams, func(t *repo.Team) bool { return slices.Contains(t.Spec.Variables, variable) })
 }

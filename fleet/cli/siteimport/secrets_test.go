@@ -82,6 +82,14 @@ func TestProblemsQuoteNoSecret(t *testing.T) {
 	}
 }
 
+func TestAValueThatNoAppWouldGetIsRefused(t *testing.T) {
+	files := withSecrets()
+	importSecrets(t, files, "site,secret:cards.terminalKey\nlab,old\n")
+	if _, problems := importSecrets(t, files, "site,secret:terminalKey\nlab,new\n0421,new\n"); len(problems) != 1 || problems[0].Line != 2 {
+		t.Errorf("got %v", problems)
+	}
+}
+
 func TestSecretsSpillIntoAFurtherFile(t *testing.T) {
 	files, csv, sites := withSecrets(), "site,secret:terminalKey\n", ""
 	for i := range 300 {
