@@ -28,6 +28,9 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 	localRelease := func(spec string) string {
 		return releaseHead + "chart: {spec: {chart: till, " + spec + ", sourceRef: {kind: GitRepository, name: flux-system}}}"
 	}
+	withNovelKey := func(name string) string {
+		return strings.Replace(cityDeployment, "{name: till}, spec: {", "{name: "+name+"}, spec: {novel: 1, ", 1)
+	}
 	const fromSecret = "postBuild: {substituteFrom: [{kind: Secret, name: shared}]}"
 	for name, c := range map[string]struct {
 		old      texts
@@ -144,6 +147,15 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 		"a key that Kubernetes drops, and a file without its last line end": {old: texts{
 			"till/d.yaml": strings.Replace(cityDeployment, "name: a,", "name: a, novel: 1,", 1), "till/m.yaml": configMap + "  run: |\n    a",
 		}, clusters: rancherClusters + gitRepo("shops", "paths: [till], "+toAll), written: "a patch removes", at: texts{"oslo": `"run":"a\n"|!novel`}},
+		"keys that Flux drops": {old: flux("", texts{
+			"shop/kustomization.yaml": "resources: [a/d.yaml, b/d.yaml]", "shop/a/d.yaml": withNovelKey("a") + "---\n" + withNovelKey("b"), "shop/b/d.yaml": withNovelKey("c"),
+		}), written: "a patch removes spec.novel of b", at: texts{"oslo": `"name":"c"|!novel`}},
+		"a key that Flux keeps": {old: flux("", texts{"shop/m.yaml": "{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: a}, novel: 1}"}),
+			left: "novel: there is no such key"},
+		"SSH at another port": {old: texts{
+			"a.yaml":   argoApp("a", "source: {"+ownRepository+", path: a}") + argoApp("b", "source: {repoURL: 'ssh://git@ssh.git.example.com:443/shops.git', path: b}"),
+			"a/m.yaml": mapWith("a", ""), "b/m.yaml": mapWith("b", ""),
+		}, at: texts{"main": `"name":"b"`}},
 		"a custom kind under one name in two namespaces": {old: texts{
 			"a/fleet.yaml": "defaultNamespace: a", "a/m.yaml": printer + "\n---\n" + mapWith("a", ""), "b/fleet.yaml": "defaultNamespace: b", "b/m.yaml": printer + "\n---\n" + mapWith("b", ""),
 			"c/fleet.yaml": "helm: {repo: 'https://ORIGIN/none', chart: printers}",

@@ -58,6 +58,7 @@ func nameOfRef(ref any) string { return get[string](ref, "name") }
 
 func (w *walk) fluxKustomization(u *unit, object Tree) {
 	spec, namespace := u.review(fields.FluxKustomization, get[Tree](object, "spec")), get[string](object, "metadata.namespace")
+	u.ofFlux = true
 	takeDependencies(u, spec, fluxKustomization, namespace)
 	inside := path.Join(".", take[string](spec, "path"))
 	root, dir, ignore := w.fluxDirectory(u, namespace, take[Tree](spec, "sourceRef"), inside)

@@ -19,13 +19,17 @@ import (
 // otherSources is the directory of the input in which other repositories appear.
 const otherSources = "_sources"
 
-var beforeHost = regexp.MustCompile(`^([a-z+]+://)?([^@/]+@)?`)
+var (
+	beforeHost = regexp.MustCompile(`^([a-z+]+://)?([^@/]+@)?`)
+	// sshHost has a port of its own, and at GitHub, GitLab and Bitbucket a second name for port 443.
+	sshHost = regexp.MustCompile(`^ssh://(?:[^@/]+@)?(?:ssh\.|altssh\.)?([^:/]+):\d+/`)
+)
 
 // sameURL holds for the HTTPS and the SSH address of one repository.
 func sameURL(a, b string) bool {
 	plain := func(url string) string {
 		url = strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(url), "/"), ".git")
-		return strings.NewReplacer(":22/", "/", ":", "/").Replace(beforeHost.ReplaceAllString(url, ""))
+		return strings.ReplaceAll(beforeHost.ReplaceAllString(sshHost.ReplaceAllString(url, "$1/"), ""), ":", "/")
 	}
 	return plain(a) == plain(b)
 }

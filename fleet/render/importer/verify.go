@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/kubernetes/scheme"
+
 	"github.com/atollhq/atoll/fleet/render/manifest"
 	"github.com/atollhq/atoll/fleet/render/marks"
 	"github.com/atollhq/atoll/fleet/render/podenv"
@@ -178,32 +181,45 @@ func removeRepeats(apps []*newApp, outcome Outcome) {
 	}
 }
 
-// removeUnknownKeys takes out of Rancher Fleet's manifests the keys that the plan refuses. Helm let the API server drop them.
+// removeUnknownKeys takes out of the manifests the keys that the plan refuses, and that the old tool has dropped.
 func removeUnknownKeys(apps []*newApp, findings repo.Findings) {
+	type place struct{ file, key string }
+	lines := map[place][]int{} // one for each object of the file that has the key
+	var places []place
 	for _, f := range findings {
-		if f.Text != "there is no such key" {
-			continue
+		if at := (place{f.File, f.Key}); f.Text == "there is no such key" {
+			lines[at], places = appendNew(lines[at], f.Line), appendNew(places, at)
 		}
-		keys := strings.FieldsFunc(f.Key, func(c rune) bool { return strings.ContainsRune(".[]", c) })
+	}
+	for _, at := range places {
+		keys := strings.FieldsFunc(at.key, func(c rune) bool { return strings.ContainsRune(".[]", c) })
 		for _, a := range apps {
 			for _, u := range a.units {
-				if !strings.HasPrefix(u.key, "bundle ") || (!isWithin(f.File, a.dir()) && !a.files[f.File]) {
-					continue
-				}
 				holders := slices.DeleteFunc(slices.Clone(u.expected), func(o Object) bool {
 					var node any = o.Data
 					for _, key := range keys {
 						node = childrenOf(node)[key]
 					}
-					return node == nil || path.Base(o.File) != path.Base(f.File)
+					inOwn := isWithin(at.file, a.dir()) && path.Base(o.File) == path.Base(at.file)
+					return node == nil || (!inOwn && path.Join(copiedRoot, o.File) != at.file) || !u.dropsUnknownKeys(o.Data)
 				})
-				if len(holders) == 1 {
-					u.removals = append(u.removals, patch{Target: targetOf(holders[0].Data), Patch: toYAML([]Tree{{"op": "remove", "path": "/" + strings.Join(keys, "/")}})})
-					u.note("a patch removes %s of %s, which Kubernetes does not know", f.Key, nameOf(holders[0].Data))
+				if len(holders) != len(lines[at]) { // the key is right in some of them
+					continue
+				}
+				for _, o := range holders {
+					u.removals = append(u.removals, patch{Target: targetOf(o.Data), Patch: toYAML([]Tree{{"op": "remove", "path": "/" + strings.Join(keys, "/")}})})
+					u.note("a patch removes %s of %s, which Kubernetes does not know", at.key, nameOf(o.Data))
 				}
 			}
 		}
 	}
+}
+
+// dropsUnknownKeys holds for Rancher Fleet, whose Helm lets the API server drop them. Flux reads the kinds of Kubernetes
+// into their Go types, except for roles: see normalize.UnstructuredList in its package ssa.
+func (u *unit) dropsUnknownKeys(object Tree) bool {
+	kind := schema.FromAPIVersionAndKind(get[string](object, "apiVersion"), get[string](object, "kind"))
+	return strings.HasPrefix(u.key, "bundle ") || (u.ofFlux && scheme.Scheme.Recognizes(kind) && kind.Kind != "Role" && kind.Kind != "ClusterRole")
 }
 
 // completeApps lets each app wait for those that define its kinds and create its namespaces, which the old tools leave

@@ -40,6 +40,7 @@ type unit struct {
 	annotations map[string]string // of atoll, for all objects
 	guessed     bool              // the unit is a directory at which Argo CD was taken to start
 	removals    []patch           // delete the objects that another app has too, and unknown keys
+	ofFlux      bool              // the unit is a Kustomization
 	skipsCRDs   bool              // the old tool leaves out the directory crds of the chart
 
 	parent    *unit
