@@ -171,6 +171,11 @@ func (t *importTools) pin(ctx context.Context, fleet *repo.Fleet, pins *fetch.Se
 		key := app.File + " " + app.Path + " " + string(app.Engine)
 		if len(t.failed[key]) == 0 {
 			t.failed[key] = t.renderer.resolveApp(ctx, fleet, app, pins)
+			for i, f := range t.failed[key] {
+				if f.Key == "chart" && f.Try == "" {
+					t.failed[key][i].Try = "run `atoll fleet lock` where the chart can be downloaded"
+				}
+			}
 		}
 		findings = append(findings, t.failed[key]...)
 	}

@@ -147,6 +147,8 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 		"a key that Kubernetes drops, and a file without its last line end": {old: texts{
 			"till/d.yaml": strings.Replace(cityDeployment, "name: a,", "name: a, novel: 1,", 1), "till/m.yaml": configMap + "  run: |\n    a",
 		}, clusters: rancherClusters + gitRepo("shops", "paths: [till], "+toAll), written: "a patch removes", at: texts{"oslo": `"run":"a\n"|!novel`}},
+		"a chart that cannot be downloaded": {old: texts{"a.yaml": argoApp("a", "source: {repoURL: 'https://127.0.0.1:1', chart: till, targetRevision: 1.0.0}")},
+			left: "where the chart can be downloaded"},
 		"keys that Flux drops": {old: flux("", texts{
 			"shop/kustomization.yaml": "resources: [a/d.yaml, b/d.yaml]", "shop/a/d.yaml": withNovelKey("a") + "---\n" + withNovelKey("b"), "shop/b/d.yaml": withNovelKey("c"),
 		}), written: "a patch removes spec.novel of b", at: texts{"oslo": `"name":"c"|!novel`}},
