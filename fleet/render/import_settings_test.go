@@ -149,6 +149,10 @@ func TestImportIsRightOrSaysSo(t *testing.T) {
 		}, clusters: rancherClusters + gitRepo("shops", "paths: [till], "+toAll), written: "a patch removes", at: texts{"oslo": `"run":"a\n"|!novel`}},
 		"a chart that cannot be downloaded": {old: texts{"a.yaml": argoApp("a", "source: {repoURL: 'https://127.0.0.1:1', chart: till, targetRevision: 1.0.0}")},
 			left: "where the chart can be downloaded"},
+		"a chart that only wraps Argo CD's": {old: texts{
+			"a.yaml": argoApp("a", "source: {"+ownRepository+", path: a}") + argoApp("cd", "source: {"+ownRepository+", path: cd}"), "a/m.yaml": mapWith("a", ""),
+			"cd/Chart.yaml": "{apiVersion: v2, name: cd, version: 1.0.0, dependencies: [{name: argo-cd, version: 1.0.0, repository: 'https://ORIGIN/charts'}]}",
+		}, written: "the chart cd is left out|!apps/cd"},
 		"keys that Flux drops": {old: flux("", texts{
 			"shop/kustomization.yaml": "resources: [a/d.yaml, b/d.yaml]", "shop/a/d.yaml": withNovelKey("a") + "---\n" + withNovelKey("b"), "shop/b/d.yaml": withNovelKey("c"),
 		}), written: "a patch removes spec.novel of b", at: texts{"oslo": `"name":"c"|!novel`}},

@@ -296,6 +296,10 @@ func (w *walk) localChart(u *unit, dir string) {
 	}
 	w.addChartFiles(u, dir)
 	if !slices.Contains(w.found.appCharts, dir) {
+		wrapped := get[[]any](merge(w.read(path.Join(dir, "Chart.yaml"))...), "dependencies")
+		if len(wrapped) == 1 && isToolChart(chart{Repository: get[string](wrapped[0], "repository"), Name: nameOfRef(wrapped[0])}) {
+			leaveOutTool(u, nameOfRef(wrapped[0]), dir)
+		}
 		return
 	}
 	var values []Tree
@@ -337,18 +341,27 @@ func (w *walk) addChartFiles(u *unit, dir string) {
 
 // installsTool leaves out a chart that would make each site run the old tool, and pull from Git outside the rollouts.
 func installsTool(u *unit) bool {
-	charts := []string{"flux2", "flux2-sync", "flux-operator", "flux-instance", "argo-cd", "argocd-apps", "fleet", "fleet-crd", "fleet-agent"}
-	if u.app == nil || !slices.Contains(charts, u.app.Chart.Name) || (strings.HasPrefix(u.app.Chart.Name, "fleet") && !strings.Contains(u.app.Chart.Repository, "rancher")) {
+	if u.app == nil || !isToolChart(u.app.Chart) {
 		return false
 	}
-	if u.app.Chart.Name == "argocd-apps" {
+	leaveOutTool(u, u.app.Chart.Name, u.app.Chart.Name)
+	return true
+}
+
+func isToolChart(c chart) bool {
+	charts := []string{"flux2", "flux2-sync", "flux-operator", "flux-instance", "argo-cd", "argocd-apps", "fleet", "fleet-crd", "fleet-agent"}
+	return slices.Contains(charts, c.Name) && (!strings.HasPrefix(c.Name, "fleet") || strings.Contains(c.Repository, "rancher"))
+}
+
+// leaveOutTool takes the name of the tool's chart, and that of the app's own, which may only wrap it.
+func leaveOutTool(u *unit, name, shown string) {
+	if name == "argocd-apps" {
 		u.todo(Unsupported, "the chart argocd-apps generates Applications")
 	} else {
 		u.tasks = nil
-		u.note("the chart %s is left out, because it installs the old tool", u.app.Chart.Name)
+		u.note("the chart %s is left out, because it installs the old tool", shown)
 	}
 	u.app = nil
-	return true
 }
 
 // flatten replaces the app's files with the objects that the old tool makes of them.
