@@ -8,7 +8,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atollhq/atoll/fleet/render/repo"
-	"github.com/atollhq/atoll/internal/prose"
 )
 
 // The YAML library adds empty lines when it writes a folded text (>) that has indented lines. kustomize has that fault,
@@ -47,8 +46,9 @@ func (im *importer) findFolded(files []string) {
 }
 
 func (im *importer) noteFolded() {
-	files := slices.DeleteFunc(slices.Sorted(maps.Keys(im.folded)), func(name string) bool { return !im.folded[name] })
-	if len(files) > 0 {
-		im.note("sites get folded text (>) as it is written, without the empty lines that kustomize adds before its indented lines: %s", prose.Some(files, 10))
+	for _, name := range slices.Sorted(maps.Keys(im.folded)) {
+		if im.folded[name] {
+			im.note("sites get folded text (>) as it is written, without the empty lines that kustomize adds before its indented lines: %s", name)
+		}
 	}
 }
