@@ -1,4 +1,4 @@
-// Package accesslog writes the ingress proxy's access log: one line of JSON for each request.
+// Package accesslog writes the ingress proxy's access log and its log of failed requests: one line of JSON for each.
 //
 // The proxy has no right to open files, so the supervisor opens the file and rotates it by copying and truncating. A
 // lock on the file keeps lines from falling between the two. Lines are dropped, and counted, rather than let a slow
@@ -11,6 +11,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -23,6 +24,8 @@ const (
 	maxQueued     = 2048
 	maxFieldBytes = 1024
 	warnEvery     = time.Minute
+	// failuresPerMinute keeps a client in a loop from wearing the flash, and from rotating an outage's start away at once.
+	failuresPerMinute = 600
 )
 
 // Entry is one request. It has neither the query nor headers, which often hold tokens.
@@ -34,10 +37,11 @@ type Entry struct {
 	Host     string    `json:"host"`
 	Path     string    `json:"path"`
 	Status   int       `json:"status"`
-	Bytes    int64     `json:"bytes"` // of the response body
+	Bytes    int64     `json:"bytes"` // of the response body; not measured for the log of failures
 	Seconds  float64   `json:"seconds"`
 	Rule     string    `json:"rule"`
 	Endpoint string    `json:"endpoint,omitempty"`
+	Failure  string    `json:"failure,omitempty"` // a traffic.Status, in the log of failures
 	Dropped  int64     `json:"dropped,omitempty"` // lines lost since the last line; set by the Writer
 }
 
@@ -47,6 +51,10 @@ type Writer struct {
 	log     *slog.Logger
 	queue   chan *Entry
 	dropped atomic.Int64
+
+	mu       sync.Mutex
+	minute   time.Time // when the present minute of AddFailure began
+	failures int       // in that minute
 }
 
 // New returns a Writer for a file that is open for appending.
@@ -64,6 +72,22 @@ func (w *Writer) Add(e Entry) {
 	select {
 	case w.queue <- &e:
 	default:
+		w.dropped.Add(1)
+	}
+}
+
+// AddFailure is Add for a log that is always on. It drops the entries beyond failuresPerMinute.
+func (w *Writer) AddFailure(e Entry) {
+	w.mu.Lock()
+	if time.Since(w.minute) >= time.Minute {
+		w.minute, w.failures = time.Now(), 0
+	}
+	w.failures++
+	within := w.failures <= failuresPerMinute
+	w.mu.Unlock()
+	if within {
+		w.Add(e)
+	} else {
 		w.dropped.Add(1)
 	}
 }
@@ -86,7 +110,7 @@ func (w *Writer) Run(stop <-chan struct{}) {
 			if err := w.write(batch); err != nil {
 				w.dropped.Add(first.Dropped + int64(len(batch)))
 				if time.Since(warned) > warnEvery {
-					w.log.Warn("access log drops lines", "err", err)
+					w.log.Warn("log of requests drops lines", "err", err)
 					warned = time.Now()
 				}
 			}

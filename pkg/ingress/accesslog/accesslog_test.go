@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestLostLinesAreCounted(t *testing.T) {
@@ -38,4 +40,17 @@ func TestLostLinesAreCounted(t *testing.T) {
 	if got.Dropped != maxQueued+10 || len(got.Path) != maxFieldBytes+len("...") || strings.Count(string(line), "\n") != 1 {
 		t.Errorf("got %s", line)
 	}
+}
+
+func TestFailuresAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := New(nil, slog.New(slog.DiscardHandler))
+		for range failuresPerMinute + 10 {
+			w.AddFailure(Entry{})
+		}
+		time.Sleep(time.Minute)
+		if w.AddFailure(Entry{}); len(w.queue) != failuresPerMinute+1 || w.dropped.Load() != 10 {
+			t.Errorf("%d lines, and %d dropped", len(w.queue), w.dropped.Load())
+		}
+	})
 }

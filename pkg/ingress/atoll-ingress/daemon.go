@@ -54,11 +54,12 @@ func (d *daemon) session(ctx context.Context, conn *net.UnixConn) error {
 		if update.Shed {
 			d.proxy.Shed()
 		}
+		d.proxy.Continue(update.Continue)
 		var result control.Result
 		if update.Table != nil {
 			result.Problems = d.apply(update.Table, sockets)
 		}
-		result.Overflows = d.proxy.Overflows()
+		result.Overflows, result.Requests = d.proxy.Overflows(), d.proxy.Requests()
 		if err := control.Send(conn, result, nil); err != nil {
 			return err
 		}

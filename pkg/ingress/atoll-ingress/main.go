@@ -4,7 +4,8 @@
 // Usage: atoll-ingress CONTROL-SOCKET
 //
 // The process creates the control socket and then gives up root. It binds no port and reads no file but the system's
-// CAs: the table and the listening sockets arrive over the control socket. Standard output is the access log.
+// CAs: the table and the listening sockets arrive over the control socket. Standard output is the access log, and
+// descriptor 3 the log of failed requests.
 //
 // Started as atoll-replicator, the same binary is the replicator of replicated volumes; see package replicator. The two
 // share Go's runtime and TLS, which keeps the download small.
@@ -88,10 +89,12 @@ func run(log *slog.Logger) error {
 
 	log.Info("proxy started", "binary", os.Args[0])
 	d := &daemon{proxy: proxy.New(log), binary: os.Args[0], log: log}
-	access, drained := accesslog.New(os.Stdout, log), make(chan struct{})
-	d.proxy.AccessLog = access.Add
+	access, failures := accesslog.New(os.Stdout, log), accesslog.New(os.NewFile(3, "failed.log"), log)
+	d.proxy.AccessLog, d.proxy.FailureLog = access.Add, failures.AddFailure
+	drained := make(chan struct{})
 	var writing sync.WaitGroup
 	writing.Go(func() { access.Run(drained) })
+	writing.Go(func() { failures.Run(drained) })
 	d.serve(ctx, socket)
 	d.sockets.Close()
 	log.Info("draining connections")

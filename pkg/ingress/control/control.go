@@ -20,6 +20,7 @@ import (
 	"net/netip"
 	"syscall"
 
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/pkg/ingress/route"
 )
 
@@ -38,12 +39,15 @@ type Hello struct {
 type Update struct {
 	Table json.RawMessage `json:"table,omitempty"`
 	Shed  bool            `json:"shed,omitempty"` // see proxy.Proxy.Shed
+	// Continue comes with a new proxy's first table, and holds the last Result.Requests of the proxy before.
+	Continue []traffic.Counts `json:"continue,omitempty"`
 }
 
 // Result is sent once the table of an Update is live.
 type Result struct {
 	Problems  []route.Problem       `json:"problems,omitempty"`
 	Overflows []route.OverflowCount `json:"overflows,omitempty"`
+	Requests  []traffic.Counts      `json:"requests,omitempty"`
 }
 
 // Sockets are the file descriptors of listening sockets, by route.Listener.Bind. They are plain descriptors because

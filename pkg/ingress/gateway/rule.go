@@ -80,7 +80,7 @@ func (c compiled) refusal() *problem {
 func compile(r *anyRoute, refs references) compiled {
 	var c compiled
 	for i, spec := range r.specs {
-		name := fmt.Sprintf("%s %s spec.rules[%d]", r.kind, nameOf(r), i)
+		name := fmt.Sprintf("%s spec.rules[%d]", route.RuleName(string(r.kind), r.GetNamespace(), r.GetName()), i)
 		action, unresolved, err := newAction(spec.HTTPRouteRule, referrer{r.kind, r.GetNamespace()}, refs)
 		c.unresolved = cmp.Or(c.unresolved, unresolved)
 		var usable []match

@@ -52,7 +52,7 @@ type report struct {
 
 type warning struct{ reason, message string }
 
-func (r *report) name() string { return "Ingress " + r.ingress.Namespace + "/" + r.ingress.Name }
+func (r *report) name() string { return route.RuleName("Ingress", r.ingress.Namespace, r.ingress.Name) }
 
 func (r *report) fail(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(r.problems, text) {

@@ -1,24 +1,16 @@
 package proxy
 
 import (
-	"bufio"
-	"net"
 	"net/http"
 	"time"
 
 	"github.com/atollhq/atoll/pkg/ingress/accesslog"
 )
 
-// recorder notes what the access log says of a response.
+// recorder measures a response for the access log.
 type recorder struct {
 	http.ResponseWriter
-	status    int
 	sizeBytes int64
-}
-
-func (r *recorder) WriteHeader(status int) {
-	r.status = status
-	r.ResponseWriter.WriteHeader(status)
 }
 
 func (r *recorder) Write(p []byte) (int, error) {
@@ -27,28 +19,29 @@ func (r *recorder) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Hijack is how ReverseProxy answers an upgrade.
-func (r *recorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	r.status = http.StatusSwitchingProtocols
-	return http.NewResponseController(r.ResponseWriter).Hijack()
-}
-
-// Unwrap lets an http.ResponseController flush and set deadlines.
+// Unwrap lets an http.ResponseController flush, hijack and set deadlines.
 func (r *recorder) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 
 // record returns a function that logs the exchange when it has ended.
 func (x *exchange) record() (finish func()) {
-	began, r := time.Now(), &recorder{ResponseWriter: x.w}
+	r := &recorder{ResponseWriter: x.w}
 	x.w = r
 	return func() {
-		e := accesslog.Entry{
-			Time: began.UTC().Truncate(time.Millisecond), Seconds: float64(time.Since(began).Milliseconds()) / 1000,
-			Client: x.origin.clientText, User: x.user, Method: x.request.Method, Host: x.host, Path: x.path.escaped,
-			Status: r.status, Bytes: r.sizeBytes, Rule: x.rule.Name,
-		}
-		if x.endpoint != nil {
-			e.Endpoint = x.endpoint.address
-		}
+		e := x.entry()
+		e.User, e.Bytes = x.user, r.sizeBytes
 		x.proxy.AccessLog(e)
 	}
+}
+
+// entry describes the exchange up to now. Only requests that have a rule are logged.
+func (x *exchange) entry() accesslog.Entry {
+	took := time.Since(x.proxy.started) - x.began
+	e := accesslog.Entry{
+		Time: time.Now().Add(-took).UTC().Truncate(time.Millisecond), Seconds: float64(took.Milliseconds()) / 1000,
+		Client: x.origin.clientText, Method: x.request.Method, Host: x.host, Path: x.path.escaped, Status: int(x.code), Rule: x.rule.Name,
+	}
+	if x.endpoint != nil {
+		e.Endpoint = x.endpoint.address
+	}
+	return e
 }

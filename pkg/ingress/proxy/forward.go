@@ -59,6 +59,7 @@ func (x *exchange) forward() {
 		request.Body = x.body
 	}
 	reverse.ServeHTTP(x.w, request)
+	x.whole = true
 }
 
 // countRequest adds one to the requests in flight, and reports whether they are within the limit.
@@ -210,6 +211,7 @@ func (x *exchange) rewriteResponse(response *http.Response) error {
 		return errors.New("the backend switched protocols although the request did not ask for it")
 	}
 	x.watchdog.enter(phaseResponse, 0)
+	x.backendResponded(response)
 	h := response.Header
 	editHeaders(h, x.rule.ResponseHeaders)
 	editHeaders(h, x.backend.ResponseHeaders)

@@ -46,7 +46,7 @@ func FuzzMatch(f *testing.F) {
 				Match:       route.Match{Path: route.PathMatch{Type: pathType, Value: rulePath}},
 				RewritePath: &route.PathRewrite{Type: rewriteType, Value: rewrite},
 			}}
-			r := newCompiler(&Proxy{upstream: u}).router(route.Listener{Hosts: []route.VirtualHost{{Host: route.Host(hostPattern), Rules: rules}}})
+			r := newCompiler(&Proxy{upstream: u, tallies: tallies{}}).router(route.Listener{Hosts: []route.VirtualHost{{Host: route.Host(hostPattern), Rules: rules}}})
 			request := &target{request: &http.Request{URL: parsed}, host: hostName(host), path: p}
 			if rule := r.hosts.find(request.host).match(request); rule != nil {
 				if !strings.HasSuffix(request.host, strings.TrimLeft(hostPattern, "*")) {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/pkg/ingress/route"
 )
 
@@ -38,18 +39,21 @@ type exchange struct {
 	outPath  string
 	watchdog watchdog
 
-	heldUntil time.Time // the end of the wait for a successor, once that has begun
+	heldUntil *time.Time // the end of the wait for a successor, once that has begun
+	progress
 }
 
 // ServeHTTP implements http.Handler.
 func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := &exchange{w: w, proxy: l.proxy, conn: r.Context().Value(connKey{}).(*clientConn), router: l.router.Load()}
 	x.request, x.host = r, hostName(r.Host)
+	x.beginCounting()
 	x.origin = x.router.originOf(r, x.conn)
 	if r.ContentLength != 0 {
 		x.body = newRequestBody(x)
 		defer x.body.finish()
 	}
+	defer x.finishCounting()
 	if status := x.route(); status != 0 {
 		x.fail(status)
 		return
@@ -154,6 +158,11 @@ func (x *exchange) fail(status int) {
 
 // answer sends a response that does not come from a backend.
 func (x *exchange) answer(status int, body string) {
+	if x.whole = true; status >= http.StatusInternalServerError && x.request.Context().Err() != nil {
+		x.responded(traffic.CodeAbandoned)
+	} else {
+		x.responded(status)
+	}
 	x.finishHeader(x.w.Header())
 	x.addAuthCookies(x.w.Header(), status)
 	if status != http.StatusNoContent {

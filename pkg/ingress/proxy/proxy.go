@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/pkg/ingress/accesslog"
 	"github.com/atollhq/atoll/pkg/ingress/route"
 )
@@ -55,7 +56,11 @@ type Proxy struct {
 	Limits Limits
 	// AccessLog gets the requests of the rules that ask for it, and must not block. It may be set before the first Apply.
 	AccessLog func(accesslog.Entry)
+	// FailureLog is like AccessLog, for the failed requests of all rules.
+	FailureLog func(accesslog.Entry)
 
+	started   time.Time
+	unrouted  *tally
 	log       *slog.Logger
 	upstream  *upstream
 	passwords *passwords
@@ -68,12 +73,14 @@ type Proxy struct {
 	certificates certificateCache
 	services     map[string]*service       // by the name of a backend
 	overflows    map[string]*overflowState // by Ingress
+	tallies      tallies
 	closed       chan struct{}
 }
 
 // New returns a proxy without listeners.
 func New(log *slog.Logger) *Proxy {
 	log = slog.New(throttle(log.Handler()))
+	all := tallies{}
 	return &Proxy{
 		Limits: Limits{
 			HeaderBytes: 64 << 10, HeaderTimeout: 10 * time.Second, ClientTimeout: time.Minute, IdleTimeout: 75 * time.Second,
@@ -82,6 +89,7 @@ func New(log *slog.Logger) *Proxy {
 		},
 		log: log, upstream: newUpstream(log), passwords: newPasswords(),
 		listeners: map[netip.AddrPort]*listener{}, closed: make(chan struct{}),
+		started: time.Now(), tallies: all, unrouted: all.use(traffic.Route{}),
 	}
 }
 
@@ -101,6 +109,7 @@ func (p *Proxy) Apply(table route.Table) []route.Problem {
 func (p *Proxy) ApplyWith(table route.Table, listen func(netip.AddrPort) (net.Listener, error)) []route.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.tallies.removeAll(time.Now())
 	c := newCompiler(p)
 	c.cipherSuites, c.trustedProxies = table.CipherSuites, table.TrustedProxies
 	for _, spec := range table.Listeners {

@@ -39,6 +39,7 @@ type rule struct {
 	authService *authService
 	overflow    *overflow
 	certCheck   *certCheck
+	tally       *tally
 }
 
 func (r *router) withoutRoutes() *router {
@@ -89,6 +90,7 @@ type compiler struct {
 	clientCAs    map[string]*clientca.Pool // by bundle
 	cipherSuites []uint16
 	problems     []route.Problem
+	tallies      tallies
 
 	trustedProxies []netip.Prefix
 
@@ -99,7 +101,7 @@ type compiler struct {
 
 func newCompiler(p *Proxy) *compiler {
 	return &compiler{
-		upstream: p.upstream, previous: p.certificates, certificates: certificateCache{}, endpoints: map[netip.AddrPort]*endpoint{},
+		upstream: p.upstream, tallies: p.tallies, previous: p.certificates, certificates: certificateCache{}, endpoints: map[netip.AddrPort]*endpoint{},
 		previousServices: p.services, services: map[string]*service{},
 		previousOverflows: p.overflows, overflows: map[string]*overflowState{}, clientCAs: map[string]*clientca.Pool{},
 	}
@@ -139,7 +141,7 @@ func (c *compiler) router(spec route.Listener) *router {
 			}
 			v.rules = append(v.rules, &rule{
 				ruleSpec, newMatcher(ruleSpec.Match), newBalancer(ruleSpec.Backends, c.backend), c.authService(ruleSpec.Auth), c.overflow(ruleSpec.Overflow),
-				check,
+				check, c.tallies.use(ruleSpec.Route()),
 			})
 		}
 		v.clientCAs = acceptedCAs(v.rules)

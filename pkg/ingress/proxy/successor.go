@@ -52,14 +52,14 @@ func (x *exchange) awaitSuccessor(ctx context.Context) bool {
 		return false
 	}
 	s.lost.CompareAndSwap(nil, new(time.Now()))
-	if lost := s.lost.Load(); x.heldUntil.IsZero() {
+	if lost := s.lost.Load(); x.heldUntil == nil {
 		if lost == nil { // another request has just been answered
 			lost = new(time.Now())
 		}
-		x.heldUntil = lost.Add(x.proxy.Limits.Successor)
+		x.heldUntil = new(lost.Add(x.proxy.Limits.Successor))
 	}
 	// The server notices no hang-up while a body is unread, and a sale that its till has given up must not be booked.
-	for time.Now().Before(x.heldUntil) && retry.Sleep(ctx, successorPoll) && !lantcp.Inspect(x.conn.Conn).Ended {
+	for time.Now().Before(*x.heldUntil) && retry.Sleep(ctx, successorPoll) && !lantcp.Inspect(x.conn.Conn).Ended {
 		current := s.current.Load()
 		if e := current.next(nil); e != nil && e.available() {
 			x.backend, x.endpoint = &backend{Backend: x.backend.Backend, endpoints: current.endpoints, service: s}, e

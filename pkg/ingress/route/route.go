@@ -5,7 +5,7 @@
 // Rule of that virtual host whose Match holds handles the request. No step falls back to another candidate, and a
 // request without a rule gets 404.
 //
-// The package depends on the standard library alone, because the proxy's binary must stay small. The JSON form is
+// The package depends on the standard library and package traffic alone, because the proxy's binary must stay small. The JSON form is
 // stored on each node and contains private keys and password hashes.
 package route
 
@@ -107,7 +107,7 @@ type VirtualHost struct {
 
 // Rule is what happens to the requests that satisfy Match. The steps run in the order of the fields.
 type Rule struct {
-	Name  string `json:"name"` // the source object, for problems and logs, for example "Ingress shop/till"
+	Name  string `json:"name"` // the source object, as RuleName writes it: "Ingress shop/till"
 	Match Match  `json:"match,omitzero"`
 	// AccessLog logs each request, whatever its outcome.
 	AccessLog bool `json:"accessLog,omitempty"`

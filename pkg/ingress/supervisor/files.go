@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	tableName     = "routes.json"
-	logName       = "proxy.log"
-	accessLogName = "access.log"
-	maxLogBytes   = accesslog.MaxBytes / 2
+	tableName      = "routes.json"
+	logName        = "proxy.log"
+	accessLogName  = "access.log"
+	failureLogName = "failed.log"
+	maxLogBytes    = accesslog.MaxBytes / 2
 )
 
 // loadTable returns an empty table if none is stored.

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/pkg/host/daemon"
 	"github.com/atollhq/atoll/pkg/ingress/control"
 	"github.com/atollhq/atoll/pkg/ingress/route"
@@ -30,6 +31,7 @@ type process struct {
 	results    chan control.Result
 	lost       chan struct{}         // closed when the connection has ended
 	overflows  []route.OverflowCount // of the last result
+	requests   []traffic.Counts      // likewise
 }
 
 // start runs a new proxy, which has no routes and no sockets yet.
@@ -38,10 +40,21 @@ func start(ctx context.Context, cfg Config, log *slog.Logger) (p *process, err e
 	cmd := exec.Command(cfg.Binary, name)
 	cmd.Dir = cfg.Dir
 	// A disk without room for a new file must not keep the proxy from serving.
+	discard, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = discard.Close() }()
+	cmd.Stdout, cmd.ExtraFiles = discard, []*os.File{discard}
 	accessLog, accessErr := cfg.logFile(accessLogName).Open()
 	if accessErr == nil {
 		defer func() { _ = accessLog.Close() }()
 		cmd.Stdout = accessLog
+	}
+	failureLog, failureErr := cfg.logFile(failureLogName).Open()
+	if failureErr == nil {
+		defer func() { _ = failureLog.Close() }()
+		cmd.ExtraFiles[0] = failureLog
 	}
 	err = daemon.Start(ctx, cmd, cfg.logFile(logName), cfg.ResponseTimeout, func() bool {
 		p, _, _ = attach(ctx, cfg, name) // fails until the proxy listens
@@ -49,8 +62,8 @@ func start(ctx context.Context, cfg Config, log *slog.Logger) (p *process, err e
 	})
 	if err != nil {
 		removeSocket(cfg.Dir, name)
-	} else if accessErr != nil {
-		log.Warn("ingress proxy has no access log", "err", accessErr)
+	} else if openErr := errors.Join(accessErr, failureErr); openErr != nil {
+		log.Warn("ingress proxy lacks a log of requests", "err", openErr)
 	}
 	return p, err
 }
@@ -132,7 +145,7 @@ func (p *process) send(ctx context.Context, update control.Update, sockets contr
 	if err := control.Send(p.conn, update, sockets); err == nil {
 		select {
 		case result := <-p.results:
-			p.overflows = result.Overflows
+			p.overflows, p.requests = result.Overflows, result.Requests
 			return result.Problems, nil
 		case <-p.lost:
 		}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/internal/retry"
 	"github.com/atollhq/atoll/pkg/ingress/control"
 	"github.com/atollhq/atoll/pkg/ingress/route"
@@ -29,6 +30,8 @@ type reconciler struct {
 	current    *process   // runs cfg.Binary
 	outdated   []*process // serve until current has its routes
 	lastStart  time.Time
+	// requests are the last counts of the proxy that serves or has served. The next proxy continues them.
+	requests []traffic.Counts
 
 	table       *route.Table // the last one reconciled
 	settled     bool         // table is live and stored, and all its ports are bound
@@ -58,13 +61,7 @@ func (r *reconciler) reconcile(ctx context.Context, table *route.Table) state {
 	if !r.discovered {
 		r.discover(ctx)
 	}
-	if r.current != nil {
-		r.cfg.logFile(logName).Rotate()
-		r.cfg.logFile(accessLogName).Rotate()
-		if _, err := r.current.update(ctx, nil, nil); err != nil {
-			r.discardCurrent(ctx, err)
-		}
-	}
+	r.check(ctx)
 	if ctx.Err() != nil || (r.settled && table == r.table) {
 		return r.last
 	}
@@ -89,6 +86,25 @@ func (r *reconciler) reconcile(ctx context.Context, table *route.Table) state {
 			Remedy:  "make sure that the disk of " + r.cfg.Dir + " is writable and has free space"})
 	}
 	return r.last
+}
+
+// check asks the proxy that serves for its counts, which also shows whether it responds.
+func (r *reconciler) check(ctx context.Context) {
+	serving := r.current
+	if serving == nil {
+		if len(r.outdated) == 0 {
+			return
+		}
+		serving = r.outdated[0]
+	}
+	for _, name := range []string{logName, accessLogName, failureLogName} {
+		r.cfg.logFile(name).Rotate()
+	}
+	if _, err := serving.update(ctx, nil, nil); err != nil {
+		r.discardCurrent(ctx, err)
+		return
+	}
+	r.requests = serving.requests
 }
 
 // discover connects to the proxies that an earlier atoll has left, and takes their sockets.
@@ -130,6 +146,7 @@ func (r *reconciler) serve(ctx context.Context, table route.Table) state {
 			r.outdated, r.current = append(r.outdated, r.current), nil
 		}
 		r.drainOutdated()
+		r.requests = nil
 		return state{problems: problems}
 	}
 	r.restrictOutdated(ctx, bound)
@@ -192,7 +209,9 @@ func (r *reconciler) push(ctx context.Context, table route.Table) ([]route.Probl
 	if err != nil {
 		return nil, err
 	}
+	update := control.Update{Table: data}
 	if r.current == nil {
+		update.Continue = r.requests
 		if !retry.Sleep(ctx, restartInterval-time.Since(r.lastStart)) {
 			return nil, ctx.Err()
 		}
@@ -202,7 +221,7 @@ func (r *reconciler) push(ctx context.Context, table route.Table) ([]route.Probl
 		}
 		r.log.Info("ingress proxy started", "pid", r.current.handle.Pid)
 	}
-	return r.current.update(ctx, data, r.sockets)
+	return r.current.send(ctx, update, r.sockets)
 }
 
 // discardCurrent kills a proxy that has failed. An exchange that ends with ctx is no failure of the proxy.

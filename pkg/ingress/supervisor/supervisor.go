@@ -8,12 +8,16 @@
 //     the same sockets, and drains the old one when the new one has its routes.
 //   - After a crash of the proxy, new connections wait in the sockets' queues until the next proxy accepts them.
 //
+// Both hold the counts of requests too, so those begin again only when both end, as at a reboot. A crash of the proxy
+// loses the requests since the last check, and an upgrade those that the old proxy answers while it drains.
+//
 // Files in Config.Dir:
 //
 //	routes.json    the last table, served after a reboot until the first Apply; mode 0600, because it holds private keys
 //	proxy-*.sock   the control socket of each proxy that is not draining
 //	proxy.log      the proxies' log, with one older file proxy.log.1
 //	access.log     the requests of the rules that ask for it, with one older file access.log.1
+//	failed.log     the failed requests of all rules, with one older file failed.log.1
 //
 // With an empty table no process runs and no port is bound.
 package supervisor
@@ -27,6 +31,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/internal/remedy"
 	"github.com/atollhq/atoll/pkg/ingress/control"
@@ -63,9 +68,11 @@ type Supervisor struct {
 
 // state is the outcome of a reconciliation.
 type state struct {
-	serving   []uint16
-	problems  []route.Problem
-	overflows []route.OverflowCount
+	serving    []uint16
+	problems   []route.Problem
+	overflows  []route.OverflowCount
+	requests   []traffic.Counts
+	reconciled bool
 }
 
 // New returns a supervisor that has not touched the disk yet.
@@ -111,6 +118,14 @@ func (s *Supervisor) Overflows() []route.OverflowCount {
 	return slices.Clone(s.state.overflows)
 }
 
+// Requests returns the counts of requests, which are at most checkInterval old. known is false until the supervisor has
+// looked for a proxy that an earlier atoll has left.
+func (s *Supervisor) Requests() (counts []traffic.Counts, known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.state.requests), s.state.reconciled
+}
+
 // Notes names the Ingresses whose import exists but does not connect.
 func (s *Supervisor) Notes() (notes []error) {
 	for _, o := range s.Overflows() {
@@ -149,6 +164,7 @@ func (s *Supervisor) Run(ctx context.Context, ready func()) error {
 		s.mu.Unlock()
 		if table != nil {
 			next := r.reconcile(ctx, table)
+			next.requests, next.reconciled = r.requests, true
 			if r.current != nil {
 				next.overflows = r.current.overflows
 			}

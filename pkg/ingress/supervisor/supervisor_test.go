@@ -44,6 +44,8 @@ func TestSupervisor(t *testing.T) {
 		"the old proxy does not leave a route open":     restrictionDuringBrokenUpgrade,
 		"the access log outlives atoll and is rotated":  accessLog,
 		"an unreadable table leaves the proxy serving":  unreadableTable,
+		"counts outlast the proxy and atoll":            countsOutlastProcesses,
+		"failed requests are logged":                    failureLog,
 		"trusted proxies reach the proxy":               trustedProxies,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, newNode(t, binary)) })

@@ -49,6 +49,9 @@ func (s *Service) Diagnose(ctx context.Context, r diagnose.Request, ask func(con
 		SecretFiles:  []string{cfg.TokenFile, cfg.AgentTokenFile, cfg.HubTokenFile, paths.SiteToken, paths.ServerToken, paths.AgentToken},
 		ConfigFiles:  append(dropIns, config.DefaultFile, cfg.PrivateRegistry, cfg.SnapshotS3Keys, paths.SiteSettings),
 	}
+	if !r.NoPodLogs { // paths may hold customers' data too
+		subject.LogFiles = append(subject.LogFiles, filepath.Join(paths.Ingress, "failed.log"))
+	}
 	for _, f := range clusterdns.Site(s.cfg.Settings(), cfg.ClusterCIDR, cfg.ResolvConf).Forwarders {
 		if f.Zone == "." {
 			subject.Forwarders = f.Servers
