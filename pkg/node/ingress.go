@@ -26,7 +26,7 @@ func (n *Node) addIngress(g *run.Group, unpacked, site *run.Handle, server *site
 	// The proxy does not wait for the API: after a reboot it serves its stored routes.
 	proxy := supervisor.New(supervisor.Config{Dir: n.paths.Ingress, Binary: filepath.Join(n.bundle.Paths().Bin, supervisor.BinaryName)}, n.log)
 	g.Add(proxy, run.Needs(unpacked), run.Restartable())
-	n.overflows.Use(proxy.Overflows)
+	n.ingressCounts.Use(proxy, n.peers)
 	n.advise(proxy.Notes)
 	if server != nil {
 		server.shedConnections = proxy.Shed

@@ -101,7 +101,7 @@ type Node struct {
 	subnet   func() netip.Prefix                // of addr, once that is known
 
 	shipTelemetry func(hub ship.Hub, leading func() (uint64, bool)) // set by addTelemetry
-	overflows     nodetelemetry.Overflows
+	ingressCounts nodetelemetry.Ingress
 
 	disk   *unlock.Disk // nil without encryption
 	bundle *bundle.Bundle

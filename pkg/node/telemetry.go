@@ -23,7 +23,8 @@ func (n *Node) addTelemetry(g *run.Group, guardKills func() int) {
 	collector := collect.New(collect.Config{
 		Node: n.cfg.NodeName, Dir: filepath.Join(n.cfg.DataDir, "agent", "telemetry"), LogDir: "/var/log/pods", AuditLogs: nodetelemetry.AuditLogs(n.cfg),
 		Settings: n.telemetrySettings, Pods: nodetelemetry.Pods(n.informers.Core().V1().Pods(), n.cfg.NodeName), Now: time.Now,
-		Host: n.overflows.WithMetrics(n.devices.WithMetrics(nodetelemetry.WithRepairs(n.hostnet.Ledger, host.Metrics))),
+		Host:     n.ingressCounts.WithOverflows(n.devices.WithMetrics(nodetelemetry.WithRepairs(n.hostnet.Ledger, host.Metrics))),
+		Requests: n.ingressCounts.Requests, Usage: nodetelemetry.Usage(ContainerdSocket),
 	})
 	// Notes, because a receiver that is down must not make every site of a fleet look degraded.
 	n.advise(collector.Problems, ifAny(n.telemetryWithoutHub))

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -130,7 +131,8 @@ func gapsOf(t *testing.T, p *telemetrytest.Prometheus, series string) (gaps [][2
 	return gaps
 }
 
-func wantDashboardData(t *testing.T, p *telemetrytest.Prometheus) {
+// wantDashboardData checks the panels whose query matches a pattern.
+func wantDashboardData(t *testing.T, p *telemetrytest.Prometheus, pattern string) {
 	var dashboard struct {
 		Panels []struct {
 			Title   string
@@ -140,7 +142,8 @@ func wantDashboardData(t *testing.T, p *telemetrytest.Prometheus) {
 	data, err := os.ReadFile(filepath.Join(monitoringExamples, "dashboard.json"))
 	noError(t, errors.Join(err, json.Unmarshal(data, &dashboard)))
 	for _, panel := range dashboard.Panels {
-		if len(p.Query(strings.ReplaceAll(panel.Targets[0].Expr, "$site", "store-1"), time.Now())) == 0 {
+		query := strings.ReplaceAll(panel.Targets[0].Expr, "$site", "store-1")
+		if regexp.MustCompile(pattern).MatchString(query) && len(p.Query(query, time.Now())) == 0 {
 			t.Errorf("the panel %q has no data", panel.Title)
 		}
 	}
@@ -243,5 +246,5 @@ func TestTelemetryOfARealSite(t *testing.T) {
 	}
 	await("sum(atoll_telemetry_dropped_total)", "0")
 	await(`count(atoll_hub_telemetry_total{result="forwarded"} > 0)`, "2")
-	wantDashboardData(t, p)
+	wantDashboardData(t, p, `atoll_(site|node|telemetry|workload)_`) // the site has no Ingress
 }

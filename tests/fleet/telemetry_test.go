@@ -66,7 +66,7 @@ func TestTelemetry(t *testing.T) {
 	line := &uplink{RoundTripper: sim.Transports()[0]}
 	site := telemetrytest.NewSite(t, line.hub(), time.Now().Add(-24*time.Hour), "n1", "n2", "n3")
 
-	t.Run("the default set costs at most 2 MB a day", func(t *testing.T) {
+	t.Run("the nodes' own metrics cost at most 2 MB a day", func(t *testing.T) {
 		const minutes = 20
 		before := sim.Figures()
 		for range minutes {
@@ -111,6 +111,25 @@ func TestTelemetry(t *testing.T) {
 		}
 		if out := h.kubectl("get", "--raw", "/metrics"); !strings.Contains(out, `atoll_hub_telemetry_total{result="forwarded",signal="metrics"} 1500`) {
 			t.Error("the hub does not count 20 minutes of 25 series of 3 nodes")
+		}
+	})
+
+	t.Run("routes and workloads fit into the default budget", func(t *testing.T) {
+		defer func() { site.Shop = nil; site.Reboot() }()
+		// Each of the three nodes has all of them. The second row is the limit of routes, and the kubelet's of pods.
+		for _, row := range []struct{ workloads, routes, limit int64 }{{30, 10, 10_000_000}, {110, 75, site.Settings.BytesPerDay}} {
+			const minutes = 10
+			site.Shop = telemetrytest.NewShop(int(row.workloads), int(row.routes))
+			site.Reboot()
+			before := sim.Figures()
+			for range minutes {
+				site.Minute()
+			}
+			perDay := (sim.Figures().Estimated - before.Estimated) * 24 * 60 / minutes
+			t.Logf("%d workloads and %d routes: %d bytes a day with TCP and IP", row.workloads, row.routes, perDay)
+			if perDay > row.limit || site.Status() != "" {
+				t.Errorf("the limit is %d; %s", row.limit, site.Status())
+			}
 		}
 	})
 

@@ -56,6 +56,16 @@ groups:
         annotations:
           summary: "{{ $labels.site }}: atoll on {{ $labels.node }} has started more than three times in an hour"
 
+  - name: atoll-ingress
+    rules:
+      - alert: AtollRequestsFail
+        expr: >-
+          (sum by (site, namespace, route, path) (increase(atoll_ingress_requests_total{status=~"5xx|timeout|abandoned"}[10m])) > 10)
+          / sum by (site, namespace, route, path) (increase(atoll_ingress_requests_total[10m])) > 0.05
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.site }}: {{ $value | humanizePercentage }} of the requests for {{ $labels.namespace }}/{{ $labels.route }} {{ $labels.path }} fail"
+
   - name: atoll-telemetry
     rules:
       - alert: AtollTelemetryDropped

@@ -25,6 +25,9 @@ tests:
       - {series: 'atoll_node_oom_kills_total{site="a",node="n2"}', values: 5x120}
       - {series: 'atoll_process_start_time_seconds{site="a",node="n1"}', values: 1x100 2 3 4 5x20}
       - {series: 'atoll_process_start_time_seconds{site="a",node="n2"}', values: 1x100 2x20}
+      - {series: 'atoll_ingress_requests_total{site="a",route="orders",status="2xx"}', values: 0+50x120}
+      - {series: 'atoll_ingress_requests_total{site="a",route="orders",status="timeout"}', values: 0+5x120}
+      - {series: 'atoll_ingress_requests_total{site="quiet",route="orders",status="abandoned"}', values: 0x115 1x5}
       - {series: 'atoll_telemetry_dropped_total{site="a",node="n1",signal="logs",reason="full"}', values: 0x100 9x20}
       - {series: 'atoll_hub_telemetry_total{signal="logs",result="postponed"}', values: 0+5x120}
       - {series: 'atoll_hub_telemetry_total{signal="metrics",result="forwarded"}', values: 0+5x120}
@@ -42,6 +45,7 @@ tests:
           - {labels: '{alertname="AtollNodeMemoryLow",site="a",node="n1"}', value: 1}
           - {labels: '{alertname="AtollNodeOutOfMemory",site="a",node="n1"}', value: 1}
           - {labels: '{alertname="AtollRestartsOften",site="a",node="n1"}', value: 1}
+          - {labels: '{alertname="AtollRequestsFail",site="a"}', value: 1}
           - {labels: '{alertname="AtollTelemetryDropped",site="a",node="n1"}', value: 1}
           - {labels: '{alertname="AtollTelemetryNotForwarded"}', value: 1}
           - {labels: '{alertname="AtollHubDown"}', value: 1}

@@ -1,5 +1,5 @@
-// Package collect gathers one node's metrics, and the metrics and logs of its pods, into spools on the node's disk. The
-// site's leader takes them from there.
+// Package collect gathers the metrics of one node, its ingress and its workloads, and the metrics and logs of its pods,
+// into spools on the node's disk. The site's leader takes them from there.
 //
 // While telemetry is off the package touches no file and holds no data. Spools that exist stay on disk.
 package collect
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/atollhq/atoll/internal/contract/telemetry"
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/internal/loop"
 	"github.com/atollhq/atoll/pkg/telemetry/podlogs"
 	"github.com/atollhq/atoll/pkg/telemetry/spool"
@@ -36,7 +37,11 @@ type Config struct {
 	Pods func() ([]Pod, bool)
 	// Host returns the node's own metrics.
 	Host func() []Metric
-	Now  func() time.Time
+	// Requests returns the ingress's counts. It may be nil, as may Usage.
+	Requests func() []traffic.Counts
+	// Usage returns the node's containers.
+	Usage func(context.Context) ([]Usage, error)
+	Now   func() time.Time
 }
 
 // Collector is a run.Component.
@@ -45,6 +50,8 @@ type Collector struct {
 	logs *podlogs.Follower // used by ReadLogs alone
 	// auditRead has the version at which ReadAudit last reached the end of each log.
 	auditRead map[string]fileVersion
+	routes    routes    // used by Scrape alone
+	workloads workloads // likewise
 
 	mu        sync.Mutex
 	spools    [telemetry.Audit + 1]*spool.Spool
@@ -88,6 +95,7 @@ func (c *Collector) Close() {
 		c.logs = nil
 	}
 	clear(c.auditRead)
+	c.routes, c.workloads = routes{}, workloads{}
 	c.mu.Lock()
 	clear(c.spools[:])
 	c.mu.Unlock()
@@ -117,19 +125,45 @@ func (c *Collector) Scrape(ctx context.Context) {
 		own = append(own, podCounts(pods)...)
 	}
 	c.storeSeries(telemetry.NodeMetrics, seriesOf(own, millis))
+	// These go with the pods' metrics, so that under a small budget they delay neither the node's nor the audit logs.
+	apps := c.ingressSeries(millis)
+	if known {
+		apps = append(apps, c.workloadSeries(ctx, pods, millis)...)
+	}
 	series, failures := scrapePods(ctx, pods, millis)
 	if ctx.Err() != nil { // the pods are not down
-		return
+		series, failures = nil, nil
 	}
-	c.storeSeries(telemetry.PodMetrics, series)
+	c.storeSeries(telemetry.PodMetrics, append(apps, series...))
 	c.report("scrape", failures)
 }
 
+func (c *Collector) ingressSeries(millis int64) []telemetry.Series {
+	if c.cfg.Requests == nil {
+		return nil
+	}
+	series, err := c.routes.series(c.cfg.Requests(), time.UnixMilli(millis))
+	c.report("routes", err)
+	return series
+}
+
+func (c *Collector) workloadSeries(ctx context.Context, pods []Pod, millis int64) []telemetry.Series {
+	if c.cfg.Usage == nil {
+		return nil
+	}
+	usage, err := c.cfg.Usage(ctx)
+	if c.report("workloads", usageProblem(err)); err != nil {
+		return nil
+	}
+	return seriesOf(c.workloads.metrics(pods, usage), millis)
+}
+
 func (c *Collector) storeSeries(stream telemetry.Stream, series []telemetry.Series) {
-	if len(series) > 0 && c.store(stream, telemetry.EncodeSeries(series), len(series), nil) != nil {
+	samples := telemetry.CountSamples(series)
+	if samples > 0 && c.store(stream, telemetry.EncodeSeries(series), samples, nil) != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.unwritten[stream] += int64(len(series))
+		c.unwritten[stream] += int64(samples)
 	}
 }
 

@@ -70,6 +70,13 @@ func diskProblem(err error) error {
 		cmp.Or(remedy.Of(err), "check that the file system of the data directory is writable and not full"))
 }
 
+func usageProblem(err error) error {
+	if err == nil {
+		return nil
+	}
+	return remedy.Wrap(fmt.Errorf("telemetry: read the CPU and memory of workloads: %w", err), "if this lasts, read containerd's log")
+}
+
 // logsProblem also finds mistyped annotations, which would otherwise leave a pod out without a word.
 func logsProblem(err error, pods []Pod) error {
 	if err != nil && !errors.Is(err, errOff) {

@@ -41,6 +41,7 @@ const (
 // Pod is a pod of this node.
 type Pod struct {
 	Namespace, Name, UID string // UID as in the name of the pod's log directory
+	OwnerKind, Owner     string // the workload
 	Annotations          map[string]string
 	Address              netip.Addr
 	Running, Ended       bool

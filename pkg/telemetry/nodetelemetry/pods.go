@@ -3,6 +3,7 @@ package nodetelemetry
 import (
 	"cmp"
 	"net/netip"
+	"regexp"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	coreinformers "k8s.io/client-go/informers/core/v1"
 
 	"github.com/atollhq/atoll/pkg/telemetry/collect"
+	"github.com/atollhq/atoll/pkg/trade/podowner"
 )
 
 // Pods returns a collect.Config.Pods. Call Pods before the shared informers start.
@@ -45,6 +47,21 @@ func AnyPodShipsLogs(pods coreinformers.PodInformer) func() bool {
 	}
 }
 
+// scheduledJob matches the name of a CronJob's Job, which ends in the minutes since 1970.
+var scheduledJob = regexp.MustCompile(`^(.+)-[23]\d{7}$`)
+
+// workloadOf keeps each run of a CronJob from becoming new series.
+func workloadOf(pod *corev1.Pod) (kind, name string) {
+	kind, name = podowner.Of(pod)
+	if match := scheduledJob.FindStringSubmatch(name); kind == "Job" && match != nil {
+		return "CronJob", match[1]
+	}
+	if kind == "Node" { // a static pod
+		return "Pod", pod.Name
+	}
+	return kind, name
+}
+
 func podOf(pod *corev1.Pod) collect.Pod {
 	p := collect.Pod{
 		Namespace: pod.Namespace, Name: pod.Name, Annotations: pod.Annotations,
@@ -53,6 +70,7 @@ func podOf(pod *corev1.Pod) collect.Pod {
 		Running: pod.Status.Phase == corev1.PodRunning && pod.DeletionTimestamp == nil,
 		Ended:   pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed,
 	}
+	p.OwnerKind, p.Owner = workloadOf(pod)
 	p.Address, _ = netip.ParseAddr(pod.Status.PodIP) // a pod without one is not scraped
 	for _, c := range pod.Status.Conditions {
 		p.Ready = p.Ready || (c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue)

@@ -42,3 +42,16 @@ func TestEventsOutlastTheLastPodThatShipsLogs(t *testing.T) {
 		}
 	})
 }
+
+func TestWorkloadOf(t *testing.T) {
+	for owner, want := range map[[2]string]string{
+		{"Job", "report-29998080"}: "CronJob report", {"Job", "migrate-7"}: "Job migrate-7", {"Node", "n1"}: "Pod own", {"StatefulSet", "db"}: "StatefulSet db",
+	} {
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+			Name: "own", OwnerReferences: []metav1.OwnerReference{{Kind: owner[0], Name: owner[1], Controller: new(true)}},
+		}}
+		if kind, name := workloadOf(pod); kind+" "+name != want {
+			t.Errorf("%v: got %s %s", owner, kind, name)
+		}
+	}
+}

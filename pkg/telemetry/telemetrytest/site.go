@@ -26,6 +26,8 @@ type Site struct {
 	Settings telemetry.Settings
 	Nodes    map[string]*collect.Collector
 	Shipper  *ship.Shipper
+	// Shop, from the next Reboot on, is what each node runs and serves besides.
+	Shop *Shop
 	// Logged is what Log has written, by node.
 	Logged map[string][]string
 
@@ -64,11 +66,16 @@ func (s *Site) Reboot() {
 		if before != nil {
 			before.Close() // writes nothing
 		}
-		s.Nodes[node] = collect.New(collect.Config{
+		cfg := collect.Config{
 			Node: node, Dir: filepath.Join(s.dir, node, "spool"), LogDir: filepath.Join(s.dir, node, "logs"), Settings: settings, Now: now,
 			AuditLogs: []collect.AuditLog{{Name: "kubernetes.audit", Path: s.AuditFile(node)}},
 			Pods:      func() ([]collect.Pod, bool) { return pods, true }, Host: func() []collect.Metric { return vary(s.host[node]) },
-		})
+		}
+		if shop := s.Shop; shop != nil {
+			cfg.Requests, cfg.Usage = shop.requests, shop.containers
+			cfg.Pods = func() ([]collect.Pod, bool) { return slices.Concat(pods, shop.pods), true }
+		}
+		s.Nodes[node] = collect.New(cfg)
 	}
 	s.Shipper = ship.New(ship.Config{
 		Hub: s.hub, Settings: settings, Now: now,
