@@ -52,6 +52,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/operation"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	volumeapi "github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/retry"
 )
@@ -123,6 +124,8 @@ type Config struct {
 	CheckTimeout func() time.Duration
 	// HurryChecks makes the trade checks run every second, for the next few seconds. It may be nil.
 	HurryChecks func()
+	// Requests reads what the ingress has counted. It is nil in an adopted cluster.
+	Requests traffic.Reader
 	// Uptime returns how long ago the machine has booted. With nil, the agent's own start counts as a boot.
 	Uptime func() (time.Duration, error)
 	// Devices returns the site's devices. It is nil in an adopted cluster.
@@ -145,7 +148,7 @@ type Config struct {
 func (c Config) forWorker() worker.Config {
 	return worker.Config{
 		Kube: c.Kube, KV: c.KV, Identity: c.Identity, Volumes: c.Volumes, Adopted: c.Versions.Adopted, KeepLogs: c.Reach > access.None,
-		Operations: c.Operations, Now: c.Now, Pace: pace.Intervals(c.Pace), Log: c.Log,
+		Operations: c.Operations, Requests: c.Requests, Now: c.Now, Pace: pace.Intervals(c.Pace), Log: c.Log,
 	}
 }
 

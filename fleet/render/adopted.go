@@ -74,6 +74,11 @@ func adoptedRefusal(v *variant) *refusal {
 			return &refusal{fmt.Sprintf("the site is an adopted cluster, and %s needs %s", o.id(), missing), remedy}
 		}
 	}
+	for _, rule := range v.app.Health {
+		if rule.Metrics != nil && rule.Metrics.Ingress != "" {
+			return &refusal{"the site is an adopted cluster, and rule " + rule.Name + " needs atoll's ingress", "leave adopted sites out of the app's targets"}
+		}
+	}
 	return nil
 }
 

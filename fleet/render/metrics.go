@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/labels"
 
@@ -24,6 +25,10 @@ func (w *work) checkMetricRules(v *variant) {
 			continue
 		}
 		v.requires = max(v.requires, wire.CapabilityRuns)
+		mistake := targetMistake
+		if rule.Metrics.Ingress != "" {
+			v.requires, mistake = max(v.requires, wire.CapabilityIngressRules), ingressMistake
+		}
 		warn := func(text, try string) {
 			w.warnOf(repo.Finding{
 				File: v.app.File, Line: v.app.HealthLine, Key: fmt.Sprintf("health[%d]", i), Text: "rule " + rule.Name + " " + text, Try: try,
@@ -33,7 +38,7 @@ func (w *work) checkMetricRules(v *variant) {
 			warn("cannot halt a release: the strategy has no waves, so all sites may get it before any has judged it",
 				"add waves to the strategy, or set onBreach to rollback or observe")
 		}
-		if text, try := targetMistake(v, rule.Metrics); text != "" {
+		if text, try := mistake(v, rule.Metrics); text != "" {
 			warn(text, try)
 		}
 		if ratio := rule.Metrics.Ratio; ratio != nil {
@@ -70,6 +75,32 @@ func targetMistake(v *variant, rule *wire.MetricRule) (text, try string) {
 		}
 	}
 	return text, try
+}
+
+// ingressMistake says why a rule would count none of the requests to an app's own Ingresses and routes, or returns "".
+func ingressMistake(v *variant, rule *wire.MetricRule) (text, try string) {
+	text, try = "names no Ingress or route of the app in namespace "+rule.Namespace, "correct ingress or namespace, unless another app has "+rule.Ingress
+	for _, o := range v.objects {
+		isIngress := o.is("networking.k8s.io", "Ingress")
+		isRoute := o.is("gateway.networking.k8s.io", "HTTPRoute") || o.is("gateway.networking.k8s.io", "GRPCRoute")
+		switch {
+		case !isIngress && !isRoute, o.id().Name != rule.Ingress, cmp.Or(o.id().Namespace, v.app.Namespace, "default") != rule.Namespace:
+		case isIngress && rule.Path != "" && !hasPath(o, rule.Path):
+			text, try = fmt.Sprintf("names the path %s, which %s does not have", rule.Path, o.id()), "write one of its paths"
+		default:
+			return "", ""
+		}
+	}
+	return text, try
+}
+
+func hasPath(ingress *object, path string) bool {
+	type entry struct{ Path string }
+	type rule struct{ HTTP struct{ Paths []entry } }
+	var spec struct{ Rules []rule }
+	return !manifest.Convert(ingress.data["spec"], &spec) || slices.ContainsFunc(spec.Rules, func(r rule) bool {
+		return slices.ContainsFunc(r.HTTP.Paths, func(e entry) bool { return strings.TrimRight(e.Path, "/") == strings.TrimRight(path, "/") })
+	})
 }
 
 // hasPort reports whether a pod may serve a port. Only a name has to be declared.

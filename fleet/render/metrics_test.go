@@ -44,3 +44,28 @@ func TestMetricRules(t *testing.T) {
 		expectText(t, want, outcomeOf(repoOf("till/app.yaml", text, "till/pod.yaml", pod), sites, before), want)
 	}
 }
+
+func TestMetricRulesOnTheIngress(t *testing.T) {
+	const ingress = "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: till}, spec: {rules: [{http: {paths: " +
+		"[{path: /sales/, pathType: Prefix, backend: {service: {name: till, port: {number: 80}}}}]}}]}}"
+	const ratio = "ratio: {max: 5%}"
+	const app = "health:\n- name: errors\n  metrics:\n    onBreach: rollback\n    ingress: till\n    " + ratio + "\n"
+	sites := []render.Site{{Name: "new"}, {Name: "old", Capability: new(wire.OldestCapability)}, {Name: "k3s", Adopted: true}}
+	for _, row := range [][]string{ // from, to, and what the push says
+		{"", "", "!refused", "!rule errors names", "on 1 site (old): the site needs an upgrade", "rule errors needs atoll's ingress"},
+		{ratio, "path: /sales\n    " + ratio, "!refused", "!rule errors names"},
+		{ratio, "path: /sale\n    " + ratio, "!refused", "names the path /sale, which Ingress till does not have"},
+		{"till", "til", "!refused", "names no Ingress or route of the app in namespace default"},
+		{"till", "shop/till", "refused", "without its namespace"},
+		{ratio, "port: 80\n    " + ratio, "refused", "does not go with ingress"},
+		{"{max", `{bad: 'atoll_ingress_requests_total{status=~"5xx|timeout"}', max`, "!refused"},
+		{"{max", `{bad: 'atoll_ingress_requests_total{status="500"}', max`, "refused", "matches no status"},
+		{"{max", `{bad: 'atoll_ingress_requests_total{namespace="other"}', max`, "refused", "cannot select by the label namespace"},
+		{"{max", "{bad: errors_total, max", "refused", "is not a metric of the ingress"},
+		{ratio, "quantile: {q: 0.95, max: 0.5}", "!refused"},
+		{ratio, "quantile: {q: 0.95, max: 500}", "refused", "highest bucket of 10 seconds"},
+	} {
+		files := repoOf("till/app.yaml", strings.Replace(app, row[0], row[1], 1), "till/ingress.yaml", ingress)
+		expectText(t, row[1], outcomeOf(files, sites, render.Index{}), row[2:]...)
+	}
+}

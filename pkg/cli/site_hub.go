@@ -106,7 +106,7 @@ func hubGuest(cfg config.Config) (node.Guest, node.RescueGuest, error) {
 			Kube: kube, Proxy: routes.proxy(failover.Dial), ExtraRoots: extraRoots, Stager: host.Images,
 			Volumes: host.Volumes, Backups: host.Backups, Diagnose: siteDiagnosis(), Sessions: sessionsAndSpares(cfg, host), Trade: wireTrade(host.Trade),
 			NodeFlags: flagsForHub(cfg), VirtualIP: host.VirtualIP, HostUpdates: host.HostUpdates, Uplink: host.Uplink, Devices: wireDevices(host.Devices),
-			CheckTimeout: host.CheckTimeout, HurryChecks: host.HurryChecks, Uptime: host.Uptime, Operations: host.Operations,
+			CheckTimeout: host.CheckTimeout, HurryChecks: host.HurryChecks, Uptime: host.Uptime, Operations: host.Operations, Requests: host.Requests,
 			Services: siteServices(cfg, core.Nodes(), host.NodeName, host.Audit), PowerGate: host.PowerGate, Datastore: agent.ClusterID(client),
 			Versions: wire.Versions{Atoll: version.Version, Kubernetes: version.Of("k8s.io/kubernetes"), Capability: wire.Capability},
 		})

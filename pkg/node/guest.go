@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/internal/contract/rekey"
 	"github.com/atollhq/atoll/internal/contract/settings"
 	"github.com/atollhq/atoll/internal/contract/staging"
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/internal/contract/volume/api"
 	"github.com/atollhq/atoll/internal/run"
 	"github.com/atollhq/atoll/pkg/devices"
@@ -81,6 +82,8 @@ type Host struct {
 	CheckTimeout func() time.Duration
 	// HurryChecks makes all servers run the trade checks every second, for the next few seconds.
 	HurryChecks func()
+	// Requests reads what the ingress has counted on all nodes.
+	Requests traffic.Reader
 	// Uptime returns how long ago the machine has booted.
 	Uptime func() (time.Duration, error)
 	// HostUpdates returns the steps of host updates for one term as the leader.
@@ -129,7 +132,7 @@ func (n *Node) addGuests(g *run.Group, site *siteServer, apiReady *run.Handle) e
 			Trade: n.verdict.Verdict, PowerGate: n.ups.Gate, Volumes: volumes, Images: cmp.Or[staging.Stager](n.staging, n.stager), OfferNotes: func(notes func() []error) { n.advise(notes) },
 			Rekey: &n.rekey, OfferTelemetryHub: offerTelemetryHub, Sessions: http.HandlerFunc(n.sessions.FromHub), Audit: n.auditFile("services.log"),
 			HostUpdates: n.sessions.hosts.Lead, Uplink: func() *settings.Uplink { return n.settings.Current().Accepted.Spec.Uplink }, Devices: n.devices.List,
-			CheckTimeout: n.verdict.CheckTimeout, HurryChecks: n.verdict.Hurry, Uptime: machine.Uptime, Operations: n.sessions.site,
+			CheckTimeout: n.verdict.CheckTimeout, HurryChecks: n.verdict.Hurry, Uptime: machine.Uptime, Operations: n.sessions.site, Requests: n.ingressCounts.ReadSite,
 			OfferBreaches: n.verdict.UseBreaches, OfferRestartRisk: n.verdict.UseRestartRisk, OfferReleased: n.verdict.UseReleased,
 			OfferUpgradeGate: func(gate rolling.Gate) {
 				n.mu.Lock()

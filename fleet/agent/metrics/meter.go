@@ -1,5 +1,5 @@
-// Package metrics judges a release by its app's metric rules: it scrapes the pods, adds up the increase of their
-// counters over a period, and compares a ratio or a quantile with the rule's limit.
+// Package metrics judges a release by its app's metric rules: it scrapes the pods or the ingress, adds up the increase
+// of their counters over a period, and compares a ratio or a quantile with the rule's limit.
 //
 // A period begins with its first event, and ends when it has lasted long enough and holds enough events. Periods follow
 // one another for as long as the release runs. A breach fails the release only until the rule has passed once; after
@@ -21,6 +21,7 @@ import (
 	"github.com/atollhq/atoll/fleet/agent/pace"
 	"github.com/atollhq/atoll/fleet/agent/records"
 	"github.com/atollhq/atoll/fleet/api/wire"
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/internal/versioned"
 )
 
@@ -145,6 +146,9 @@ func (m *Meter) Follow(key string, all []wire.HealthRule, deadline time.Duration
 // progressOf returns where a rule of the release with a key stands.
 func (old *record) progressOf(spec wire.HealthRule, key string) *progress {
 	p := &progress{Name: spec.Name, Measures: fmt.Sprint(spec.Metrics.Ratio, spec.Metrics.Quantile)}
+	if spec.Metrics.Ingress != "" {
+		p.Measures += spec.Metrics.Ingress + spec.Metrics.Path
+	}
 	p.Passed = slices.Contains(old.Proven, key)
 	for _, was := range old.Rules {
 		switch {
@@ -160,16 +164,23 @@ func (old *record) progressOf(spec wire.HealthRule, key string) *progress {
 	return p
 }
 
-// Scrape reads the pods of the rules that are due, and returns when to call it again.
-func (m *Meter) Scrape(ctx context.Context, c *cluster.Cluster, every pace.Intervals) (again time.Duration) {
+// Scrape reads the figures of the rules that are due, and returns when to call it again. ingress may be nil.
+func (m *Meter) Scrape(ctx context.Context, c *cluster.Cluster, ingress traffic.Reader, every pace.Intervals) (again time.Duration) {
 	again = every.Probe
 	for _, r := range m.rules {
 		interval := min(max(r.query.rule.Period/10, every.Health), every.Probe)
+		if r.query.rule.Ingress != "" && r.quiet < quietScrapes && r.problem == nil { // counting should begin soon
+			interval = every.Health
+		}
 		if again = min(again, interval); time.Since(r.scrapedAt) < interval/2 { // watches cause further reconciles
 			continue
 		}
 		readings, err := []reading(nil), r.invalid
-		if err == nil {
+		switch {
+		case err != nil:
+		case r.query.rule.Ingress != "":
+			readings, err = r.scrapeIngress(ctx, c, ingress)
+		default:
 			readings, err = scrape(ctx, c, r.query)
 		}
 		m.observe(r, readings, err, time.Now())
@@ -180,7 +191,7 @@ func (m *Meter) Scrape(ctx context.Context, c *cluster.Cluster, every pace.Inter
 // Pause leaves the events and the time between the last scrape and the next one out of the open periods.
 func (m *Meter) Pause() {
 	for _, r := range m.rules {
-		r.pods, r.scrapedAt, r.problem = nil, time.Time{}, nil
+		r.pods, r.scrapedAt, r.problem, r.quiet = nil, time.Time{}, nil, 0
 	}
 }
 

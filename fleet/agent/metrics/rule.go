@@ -44,6 +44,7 @@ type rule struct {
 
 	pods      map[types.UID]*counters // nil for a pod that has not answered yet
 	scrapedAt time.Time
+	quiet     int    // see quietScrapes
 	absent    string // why no event can be counted, although nothing need be wrong
 	problem   error
 	problemAt time.Time
@@ -90,17 +91,30 @@ func (r *rule) count(readings []reading) (all model.Vector, err error) {
 	if err := r.query.check(all, badDeclared); err != nil {
 		return nil, err
 	}
-	r.absent = "no pod with " + r.query.rule.Pods + " is ready"
+	answered := false
 	for _, p := range readings {
 		if p.page != nil {
-			r.absent, err = "", cmp.Or(err, r.countPod(p))
+			answered, err = true, cmp.Or(err, r.countPod(p))
 		}
 	}
-	// Client libraries expose a labelled series only after its first event, so this is no error.
-	if r.absent == "" && !slices.ContainsFunc(all, func(s *model.Sample) bool { return matches(s, r.query.total) }) {
-		r.absent = fmt.Sprintf("the pods expose no matching series of %s", r.query.total.Name)
+	// Client libraries expose a labelled series only after its first event, so a missing one is no error.
+	r.absent = ""
+	if !slices.ContainsFunc(all, func(s *model.Sample) bool { return matches(s, r.query.total) }) {
+		r.absent = r.query.whyAbsent(answered)
 	}
 	return all, err
+}
+
+func (q query) whyAbsent(answered bool) string {
+	switch spec := q.rule; {
+	case spec.Ingress != "" && answered:
+		return "atoll's ingress has had no request for " + spec.Ingress + spec.Path
+	case spec.Ingress != "":
+		return "counting begins when the replaced pods have stopped"
+	case answered:
+		return "the pods expose no matching series of " + q.total.Name
+	}
+	return "no pod with " + q.rule.Pods + " is ready"
 }
 
 // countPod begins the period again after a fall, because the rises before it may have been changes of worker too.

@@ -23,7 +23,7 @@ func (w *Worker) measure(ctx context.Context, run wire.App, back bool, s *appSta
 	}
 	s.meter.Follow(run.Key(), s.rules, health.Deadline(s.progress), time.Now())
 	if again = w.cfg.Pace.Probe; s.disturbance == "" && !s.spared {
-		again = s.meter.Scrape(ctx, s.c, w.cfg.Pace)
+		again = s.meter.Scrape(ctx, s.c, w.cfg.Requests, w.cfg.Pace)
 	}
 	if err := s.meter.Save(ctx, w.cfg.KV, w.epoch); err != nil { // at worst the next leader measures again
 		w.log.Warn("figures of metric rules not stored", "app", run.Name, "err", err)

@@ -37,6 +37,7 @@ import (
 	"github.com/atollhq/atoll/fleet/internal/guest"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/contract/operation"
+	"github.com/atollhq/atoll/internal/contract/traffic"
 	"github.com/atollhq/atoll/internal/retry"
 )
 
@@ -54,6 +55,7 @@ type Config struct {
 	Log      *slog.Logger
 
 	Operations operation.Site // may be nil
+	Requests   traffic.Reader // may be nil
 }
 
 // Orders are the hub's recovery orders. WhyStopped is empty while the apps may run.

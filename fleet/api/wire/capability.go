@@ -52,6 +52,8 @@ const (
 	CapabilitySecretVariables = CapabilityMigration
 	// CapabilityBackupCommands adds the sessions that list, take, verify and restore backups.
 	CapabilityBackupCommands = CapabilityMigration
+	// CapabilityIngressRules adds MetricRule.Ingress.
+	CapabilityIngressRules = CapabilityMigration
 
 	// Capability is the level of this binary.
 	Capability = CapabilityMigration

@@ -10,12 +10,14 @@ import (
 // MaxMetricRules is how many metric rules an app may have. Their figures share the app's status text.
 const MaxMetricRules = 4
 
-// MetricRule judges a release by what the app's pods count. Exactly one of Ratio and Quantile is set.
+// MetricRule judges a release by what the app's pods count, or the ingress. Exactly one of Ratio and Quantile is set.
 type MetricRule struct {
 	Namespace string `json:"namespace"`
-	Pods      string `json:"pods"` // a label selector
-	Port      string `json:"port"` // the number or name of a container port
-	Path      string `json:"path"`
+	// Ingress names an Ingress, HTTPRoute or GRPCRoute. Pods and Port are then empty, and Path is one of its paths, or empty for all.
+	Ingress string `json:"ingress,omitempty"`
+	Pods    string `json:"pods"` // a label selector
+	Port    string `json:"port"` // the number or name of a container port
+	Path    string `json:"path"`
 
 	Ratio    *MetricRatio    `json:"ratio,omitempty"`
 	Quantile *MetricQuantile `json:"quantile,omitempty"`

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atollhq/atoll/fleet/api/wire"
 	"github.com/atollhq/atoll/fleet/internal/series"
+	"github.com/atollhq/atoll/internal/contract/traffic"
 )
 
 const (
@@ -23,7 +24,7 @@ const (
 
 // readMetrics reads the metric rule that follows a.Health.
 func readMetrics(a *App, name string, v value) *wire.MetricRule {
-	f := v.fields("namespace", "pods", "port", "path", "ratio", "quantile", "period", "minEvents", "onBreach")
+	f := v.fields("namespace", "ingress", "pods", "port", "path", "ratio", "quantile", "period", "minEvents", "onBreach")
 	m := &wire.MetricRule{
 		Namespace: a.Namespace, Path: "/metrics", Period: defaultMetricPeriod, MinEvents: defaultMinEvents, OnBreach: wire.BreachHalt,
 	}
@@ -69,9 +70,13 @@ func readScrapeTarget(m *wire.MetricRule, v value, f map[string]value) {
 	if m.Namespace == "" {
 		m.Namespace = "default"
 	}
+	if !f["ingress"].null() {
+		readIngressTarget(m, f)
+		return
+	}
 	const trySelector = "write the pods' labels as kubectl takes them: `pods: app=till`"
 	if x := f["pods"]; x.blank() {
-		v.finding("does not select pods", trySelector)
+		v.finding("does not select pods", trySelector+"; or name an Ingress: `ingress: till`")
 	} else if selector, err := labels.Parse(x.node.Value); err != nil {
 		x.finding("is not a label selector: "+err.Error(), trySelector)
 	} else if m.Pods = selector.String(); m.Pods == "" {
@@ -94,8 +99,10 @@ func readScrapeTarget(m *wire.MetricRule, v value, f map[string]value) {
 
 func readRatio(m *wire.MetricRule, v value) {
 	f := v.fields("bad", "total", "max")
-	m.Ratio = &wire.MetricRatio{Bad: readSeries(v, f, "bad"), Total: readSeries(v, f, "total")}
-	if m.Ratio.Bad != "" && m.Ratio.Bad == m.Ratio.Total {
+	m.Ratio = &wire.MetricRatio{
+		Bad: readRuleSeries(m, v, f, "bad", traffic.FailuresSelector), Total: readRuleSeries(m, v, f, "total", traffic.RequestsMetric),
+	}
+	if !f["bad"].blank() && m.Ratio.Bad == m.Ratio.Total {
 		f["bad"].finding("is the same as total", `select the failures, as in sales_total{result="failed"}`)
 	}
 	var ok bool
@@ -108,7 +115,7 @@ func readRatio(m *wire.MetricRule, v value) {
 
 func readQuantile(m *wire.MetricRule, v value) {
 	f := v.fields("histogram", "q", "max")
-	m.Quantile = &wire.MetricQuantile{Histogram: readSeries(v, f, "histogram")}
+	m.Quantile = &wire.MetricQuantile{Histogram: readRuleSeries(m, v, f, "histogram", traffic.DurationMetric)}
 	if s, err := series.Parse(m.Quantile.Histogram); err == nil && strings.HasSuffix(s.Name, "_bucket") {
 		f["histogram"].finding("names the buckets", "leave out _bucket")
 	}
@@ -126,6 +133,8 @@ func readQuantile(m *wire.MetricRule, v value) {
 	var err error
 	if m.Max, err = strconv.ParseFloat(f["max"].node.Value, 64); err != nil || !(m.Max > 0) || math.IsInf(m.Max, 0) {
 		f["max"].finding("must be a number above 0", "write it in the histogram's unit: 0.5 for 500ms, if that is seconds")
+	} else if highest := traffic.Bounds[len(traffic.Bounds)-1].Seconds(); m.Ingress != "" && m.Max >= highest {
+		f["max"].finding(fmt.Sprintf("must be below the ingress's highest bucket of %g seconds", highest), "write it in seconds: 0.5 for 500ms")
 	}
 }
 

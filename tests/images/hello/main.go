@@ -14,6 +14,7 @@
 //	/sales?add=ITEM        records a sale in /data, or at $LEDGER; without an item lists them
 //	/burn?cpu=N&for=D      keeps N processors busy
 //	/work?for=D            the greeting, after waiting for one of $WORKERS workers (default 4) and holding it
+//	/order?wait=D&drop=1   200 after a while, or 500 when $UNHEALTHY is set; with drop, no answer
 //	/alloc?mb=N&for=D      holds N MiB of memory, touched
 //	/sick, /well           what /healthz says
 //	/log?line=L            one more line of output
@@ -105,6 +106,7 @@ func (s *server) handler() http.Handler {
 	mux.HandleFunc("/burn", burn)
 	mux.HandleFunc("/work", workers(number(os.Getenv("WORKERS"), 4)))
 	mux.HandleFunc("/alloc", alloc)
+	mux.HandleFunc("/order", order)
 	mux.HandleFunc("/sick", func(http.ResponseWriter, *http.Request) { s.sick.Store(true) })
 	mux.HandleFunc("/well", func(http.ResponseWriter, *http.Request) { s.sick.Store(false) })
 	mux.HandleFunc("/log", func(_ http.ResponseWriter, r *http.Request) { s.out.Print(r.FormValue("line")) })
@@ -205,6 +207,16 @@ func burn(w http.ResponseWriter, r *http.Request) {
 		sum += <-done
 	}
 	fmt.Fprintln(w, sum)
+}
+
+func order(w http.ResponseWriter, r *http.Request) {
+	time.Sleep(duration(r.FormValue("wait"), 0))
+	switch {
+	case r.FormValue("drop") != "":
+		panic(http.ErrAbortHandler)
+	case os.Getenv("UNHEALTHY") != "":
+		http.Error(w, "sick", http.StatusInternalServerError)
+	}
 }
 
 func alloc(w http.ResponseWriter, r *http.Request) {
