@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -15,13 +16,15 @@ import (
 )
 
 // scripted starts a backend that passes each request to reply, with the connection's number and the request's number on
-// that connection. The backend closes the connection if reply returns false.
+// that connection. The backend closes the connection if reply returns false. Only connections with a request are
+// numbered, because the proxy dials more when a busy machine makes a connect slow.
 func scripted(t *testing.T, reply func(w io.Writer, conn, request int) bool) netip.AddrPort {
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	t.Cleanup(func() { _ = socket.Close() })
+	var used atomic.Int32
 	go func() {
-		for n := 1; ; n++ {
+		for {
 			conn, err := socket.Accept()
 			if err != nil {
 				return
@@ -29,8 +32,9 @@ func scripted(t *testing.T, reply func(w io.Writer, conn, request int) bool) net
 			go func() {
 				defer conn.Close()
 				reader := bufio.NewReader(conn)
+				number := sync.OnceValue(func() int { return int(used.Add(1)) })
 				for i := 1; ; i++ {
-					if _, err := http.ReadRequest(reader); err != nil || !reply(conn, n, i) {
+					if _, err := http.ReadRequest(reader); err != nil || !reply(conn, number(), i) {
 						return
 					}
 				}
