@@ -13,6 +13,7 @@ func TestStoredRecords(t *testing.T) {
 	opens[scheduleRecord](t, "993c5ade/site/backups.json", scheduleKey)
 	opens[readBackRecord](t, "993c5ade/site/backups.json", readBackKey)
 	opens[survivor.Recovery](t, "993c5ade/site/backups.json", recoveryKey)
+	opens[replacementsRecord](t, "eaa9f65a/site/replacements.json", replacementsKey)
 
 	values := releasedtest.Open(t, "4ed177bf/shop.tar.zst").Values("/atoll/backups/")
 	if r, err := load[readBackRecord](t.Context(), releasedKV{values: values}, readBackKey, false); err != nil || r.Ended.IsZero() {
