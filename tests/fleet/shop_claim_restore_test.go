@@ -33,7 +33,7 @@ type droppedTable struct {
 // TestShopRestoredFromHeadOffice drops a table, reads it at head office, restores the claim and changes back. The uplink
 // fails and the leader dies during the download, and all servers lose power during a swap.
 func TestShopRestoredFromHeadOffice(t *testing.T) {
-	tier.Soak(t, 10*time.Minute, tier.Restaurant)
+	tier.Soak(t, 5*time.Minute, tier.Restaurant)
 	d := &droppedTable{copies: newHubBackups(t)}
 	d.restaurantShop = openRestaurant(t, shopOptions{hubFlags: d.copies.flags(time.Minute, 2), editFiles: func(files map[string]string) {
 		files["apps/settings/settings.yaml"] = strings.Replace(files["apps/settings/settings.yaml"], "@every 2m", "@every 1h", 1)
@@ -277,4 +277,38 @@ func (d *droppedTable) readAtHeadOffice() {
 	if d.logf("at head office:\n%s", out); err != nil || !strings.Contains(string(out), "\nsoup\n") {
 		d.t.Errorf("the table cannot be read from the backup: %v", err)
 	}
+}
+
+// TestShopRestoresAClaimFromGit restores, on a single server, a Deployment's claim of the default class. The fleet agent
+// applies that claim, and must neither replace it with an empty one nor warn of one.
+func TestShopRestoresAClaimFromGit(t *testing.T) {
+	tier.Soak(t, 3*time.Minute)
+	s := openShop(t, shopOptions{plainDisks: true, oneNode: true, editFiles: func(files map[string]string) {
+		before, rest, _ := strings.Cut(files["apps/db/db.yaml"], "  volumeClaimTemplates:")
+		_, service, _ := strings.Cut(rest, "---")
+		files["apps/db/db.yaml"] = strings.NewReplacer("StatefulSet", "Deployment", "serviceName: db", "strategy: {type: Recreate}").Replace(before) +
+			"      volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]\n---" + service +
+			"---\napiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\n" +
+			"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 512Mi}}}\n"
+	}})
+	d, node := &droppedTable{restaurantShop: &restaurantShop{shop: s}}, s.nodes[0]
+	d.sql(node, "create table if not exists menu as select 'soup' dish")
+	backup := s.backUpNow(node)
+	d.sql(node, "drop table if exists menu")
+	for _, step := range []struct {
+		args []string
+		menu bool
+	}{{[]string{"restore", "--replace", "--backup", backup}, true}, {[]string{"undo"}, false}} {
+		began := time.Now()
+		s.logf("%s", s.on(node, slices.Concat([]string{"backup"}, step.args, []string{"--yes", "shop/data"})...))
+		s.awaitSelling()
+		s.logf("no sale for %v", s.sales.outages(began))
+		d.wantMenu(node, step.menu)
+	}
+	s.wantText(s.on(node, "status"), "is kept as volume restored-")
+	s.hubSays(`db +healthy`, "fleet", "site", "show", shopName)
+	if shown := s.hub.atoll("fleet", "site", "show", shopName); strings.Contains(shown, "empty volume") {
+		t.Error(shown)
+	}
+	s.hubSays(shopName+` +complete`, "fleet", "site", "backups", "check", shopName)
 }
