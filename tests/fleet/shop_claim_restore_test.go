@@ -79,7 +79,7 @@ func TestShopRestoredFromHeadOffice(t *testing.T) {
 	d.wantBack(setAside)
 
 	d.says(d.desk, true, `(?s)\(undo\).* done +kept.*\(undo\).* done.*`+d.backup+`.* done`, "restores")
-	d.says(d.desk, true, "Deleting the content", "discard", databaseClaim, "--yes", "-m", "a test")
+	d.says(d.desk, true, "Deleted the content", "discard", databaseClaim, "--yes", "-m", "a test")
 	d.says(d.desk, false, "keeps no former content", "undo", databaseClaim, "--yes", "-m", "a test")
 	if list := d.on(via, "volume", "list"); strings.Count(strings.TrimSpace(list), "\n") != 1 {
 		t.Errorf("the site has other volumes than the claim's:\n%s", list)
@@ -113,8 +113,10 @@ func (d *droppedTable) hire() {
 	d.hub.atoll("fleet", "user", "grant", "guest", "--role", "viewer", "--sessions", "restore", "--sites", "region=north")
 	d.hub.atoll("fleet", "user", "grant", "desk", "--role", "viewer", "--sessions", "restore", "--sites", "region!=north")
 	d.says(guest, true, "BACKUP", "list")
-	d.says(guest, false, "no grant gives guest the right restore", "now")
+	d.says(guest, false, "no grant gives guest the role operator", "now")
 	d.says(guest, false, "no grant gives guest the right restore", "restore", databaseClaim, "--replace", "--yes", "-m", "a test")
+	d.says(d.desk, false, "keeps no former content", "discard", databaseClaim, "--yes", "-m", "a slip")
+	d.hubSays("deletion of the former content of claim "+databaseClaim+" has failed", "fleet", "site", "history", shopName)
 	d.says(d.desk, false, "the role admin", "fetch", databaseClaim, filepath.Join(d.t.TempDir(), "db"), "--key", d.key)
 	if out, errs, err := d.desk.try("", "fleet", "ssh", "--reason", "a test", shopName+"/n1", "true"); err == nil || !strings.Contains(errs, "the right shell") {
 		d.t.Errorf("the right to restore opens a shell: %s%s", out, errs)

@@ -13,7 +13,6 @@ import (
 	"github.com/atollhq/atoll/internal/cmdline"
 	"github.com/atollhq/atoll/internal/contract/backup/command"
 	"github.com/atollhq/atoll/internal/printable"
-	"github.com/atollhq/atoll/internal/remedy"
 )
 
 func confirmFlags(more ...cli.Flag) []cli.Flag {
@@ -22,11 +21,12 @@ func confirmFlags(more ...cli.Flag) []cli.Flag {
 
 // request returns a request for the claim that the argument names.
 func (c *call) request(operation string) (r command.Request, err error) {
-	if len(c.args) == 1 {
-		r.Namespace, r.Claim, _ = strings.Cut(c.args[0], "/")
-	}
-	if r.Operation = operation; r.Namespace == "" || r.Claim == "" {
+	if len(c.args) != 1 {
 		return r, wrong("name one claim, after the flags", "write it as NAMESPACE/CLAIM; `atoll backup list` shows the claims")
+	}
+	r.Namespace, r.Claim, _ = strings.Cut(c.args[0], "/")
+	if r.Operation = operation; r.Namespace == "" || r.Claim == "" {
+		return r, wrong("name the claim with its namespace", "write it as NAMESPACE/CLAIM; `atoll backup list` shows the claims")
 	}
 	return r, nil
 }
@@ -109,7 +109,7 @@ func (c *call) restoreInto(r command.Request) error {
 		for _, p := range b.Parts {
 			fmt.Fprintf(c.Out, "Restoring %s from backup %s, taken %s (%s ago).\n", p.Name, b.Name, stamp(p.Taken), age(p.Taken))
 		}
-		fmt.Fprintln(c.Env.Err, "Pods that use the claim start when it is complete. `atoll volume list` and `atoll status` show its state.")
+		fmt.Fprintf(c.Env.Err, "The claim %s is created. Pods that use it start when it is complete; `kubectl -n %s describe pvc %[1]s` shows its state.\n", r.To, r.Namespace)
 	}
 	return err
 }
@@ -187,14 +187,15 @@ func (e Env) discard() *cli.Command {
 		}
 		r.DryRun = c.Bool("dry-run") || !c.Bool("yes")
 		response, err := c.ask(r)
-		if err == nil && len(response.Replacements) == 0 {
-			err = remedy.Wrap(fmt.Errorf("the site keeps no former content of claim %s", c.args[0]), "see `atoll backup restores`")
-		}
 		if err != nil {
 			return err
 		}
+		verb := "Deleted"
+		if r.DryRun {
+			verb = "This deletes"
+		}
 		for _, p := range response.Replacements {
-			fmt.Fprintf(c.Out, "Deleting the content that %s had at %s.\n", p.Name(), stamp(p.Stopped))
+			fmt.Fprintf(c.Out, "%s the content that %s had at %s.\n", verb, p.Name(), stamp(p.Stopped))
 		}
 		_, err = c.confirmed()
 		return err

@@ -90,7 +90,7 @@ func Read(r io.Reader, encoding string) (*File, error) {
 		return len(r.Cells) > len(table.Header)
 	})
 	for _, c := range f.columns {
-		if c.kind != colPassword { // a note would tell what the password looks like
+		if c.kind != colPassword && c.kind != colSecret { // a note would tell what the password looks like; a damaged secret is refused
 			f.Notes = append(f.Notes, table.Doubts(c.index, c.title)...)
 		}
 		if c.kind == colTimeZone {

@@ -47,6 +47,16 @@ func isASCII(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
 }
 
+// Damage says what a cell looks like if it seems damaged, with the remedy, and otherwise returns "".
+func Damage(cell string) string {
+	for _, damage := range damages {
+		if damage.matches(cell) {
+			return damage.text
+		}
+	}
+	return ""
+}
+
 // Doubts returns notes that name the cells of a column which seem damaged. title is the column's printable name.
 func (t *Table) Doubts(column int, title string) (notes []string) {
 	for _, damage := range damages {

@@ -14,6 +14,7 @@ import (
 	"github.com/atollhq/atoll/fleet/api/hubapi"
 	"github.com/atollhq/atoll/fleet/api/hubapi/regionapi"
 	"github.com/atollhq/atoll/fleet/cli/inventory"
+	"github.com/atollhq/atoll/fleet/cli/sheet"
 	"github.com/atollhq/atoll/fleet/render/repo"
 	"github.com/atollhq/atoll/fleet/secrets"
 	"github.com/atollhq/atoll/internal/remedy"
@@ -93,6 +94,9 @@ func (s *Secrets) FromCSV(sites []inventory.Site) (items []hubapi.SecretVariable
 				problem.Text, problem.Try = fmt.Sprintf("%s:%d sets it in clear text", given.File, given.Line), "remove it there"
 			case overridden(s.fleet, site, name):
 				problem.Text, problem.Try = "would reach no app, because the site has a value for each", "name the column secret:APP."+name
+			case sheet.Damage(cell.Text) != "": // it would replace a good value, and a reviewer sees only ciphertext
+				looks, try, _ := strings.Cut(sheet.Damage(cell.Text), "; ")
+				problem.Text, problem.Try = "looks like "+looks, try
 			case len(cell.Text) > secrets.MaxVariableBytes:
 				problem.Text, problem.Try = fmt.Sprintf("has more than %d KiB", secrets.MaxVariableBytes>>10), "look for a stray quote, or split the secret"
 			default:

@@ -67,6 +67,8 @@ func TestProblemsQuoteNoSecret(t *testing.T) {
 		"site,secret:terminalKey\nhunter2,lab\n":                                 "declares no such site",
 		"site,secret:terminalKey\nlab,hunter2\nlab,hunter3\n":                    "differs from line 2",
 		"site,secret:terminalKey\nlab,hunter2,b\n":                               "has 3 cells",
+		"site,secret:terminalKey\nlab,#N/A\n":                                    "a spreadsheet's error value",
+		"site,secret:terminalKey\nlab,4.12346E+15\n":                             "has rounded",
 		"site,secret:terminalKey\nclear,hunter2\n":                               "more.yaml:4 sets it in clear text",
 		"site,secret:terminalKey,secret:terminal_key\nlab,a,hunter2\n":           "another column",
 		"site,secret:terminalKey\nlab," + strings.Repeat("hunter2", 3000) + "\n": "more than 16 KiB",

@@ -52,7 +52,10 @@ func relay(ctx context.Context, client, node *stream.Conn, r session.Request, re
 		return cmp.Or(node.Err(), err).Error(), nil
 	}
 	abort(nil)
-	return fmt.Sprintf("exit code %d", code), nil
+	if r.Kind == session.Restore && code != 0 { // the site's history must not leave the order standing as if it had worked
+		facts = append(r.OrderFacts(), "failed", true)
+	}
+	return fmt.Sprintf("exit code %d", code), facts
 }
 
 func ended(c *stream.Conn) bool {

@@ -152,10 +152,14 @@ func (s *Service) authorize(who user.Info, name string, r session.Request) error
 	if kind == session.Backups { // a role may stand in for this right
 		kind = session.Restore
 	}
+	allowed := ok && (s.cfg.Rules.AllowsSession(who, string(kind), labels.Set(site.Labels)) || s.roleAllows(who, r, site))
 	switch {
 	case !ok && s.cfg.Rules.Of(who).Everywhere(access.View):
 		return remedy.Wrap(fmt.Errorf("there is no site %s", name), "see `atoll fleet site list`")
-	case !ok || (!s.cfg.Rules.AllowsSession(who, string(kind), labels.Set(site.Labels)) && !s.roleAllows(who, r, site)):
+	case !allowed && r.Kind == session.Backups:
+		return remedy.Wrap(fmt.Errorf("no grant gives %s the role %s at a site named %s", who.GetName(), r.Role(), name),
+			"check the name, or let an administrator run: atoll fleet user grant %s --role %s --sites SELECTOR", who.GetName(), r.Role())
+	case !allowed:
 		return remedy.Wrap(fmt.Errorf("no grant gives %s the right %s at a site named %s", who.GetName(), kind, name),
 			"check the name, or let an administrator run: atoll fleet user grant %s --sessions %s %s", who.GetName(), kind, s.grantFlags(who, kind))
 	case site.Status.Phase == api.PhaseRevoked:

@@ -25,8 +25,8 @@ const (
 		"name it under valuesFiles, and remove the keys elsewhere"
 	SecretElsewhere Remedy = "take the value from an encrypted Secret (`atoll fleet secret encrypt FILE`); if it is no secret, " +
 		"copy it from the old file"
-	SecretVariables Remedy = "take each secret from an encrypted Secret or values file (`atoll fleet secret encrypt FILE`); declare " +
-		"only the other names under variables"
+	SecretVariables Remedy = "take each secret from an encrypted Secret or values file (`atoll fleet secret encrypt FILE`), or, if only Secrets " +
+		"use it, declare it with `type: secret` and run `atoll fleet secret import`; declare the other names as plain variables"
 	Encrypted Remedy = "add the hub's key to each file, with `sops rotate -i --add-age \"$(atoll fleet secret recipient)\" FILE`"
 
 	Variables  Remedy = "declare them under variables, and give each site its values"

@@ -240,8 +240,13 @@ func (r Request) Facts() []any {
 	case Backups:
 		facts = append(facts, "operation", r.Backup.Operation)
 	case Restore:
-		b := r.Backup
-		facts = append(facts, "operation", b.Operation, "claim", b.Namespace+"/"+b.Claim, "backup", b.Backup, "to", b.To, "dryRun", b.DryRun)
+		facts = append(facts, r.OrderFacts()...)
 	}
 	return facts
+}
+
+// OrderFacts is the part of Facts that says what a Restore does.
+func (r Request) OrderFacts() []any {
+	b := r.Backup
+	return []any{"operation", b.Operation, "claim", b.Namespace + "/" + b.Claim, "backup", b.Backup, "to", b.To, "dryRun", b.DryRun}
 }

@@ -345,6 +345,9 @@ func (s *Service) discard(ctx context.Context, r command.Request) (discarded []c
 		}
 		discarded = append(discarded, o)
 	}
+	if len(discarded) == 0 {
+		return nil, remedy.Wrap(fmt.Errorf("the site keeps no former content of claim %s/%s", r.Namespace, r.Claim), "see `atoll backup restores`")
+	}
 	return discarded, nil
 }
 

@@ -106,8 +106,10 @@ func TestReplaceUndoAndDiscard(t *testing.T) {
 		s.expectLedger(command.Done, saved, 2)
 		s.mustOrder(command.Request{Operation: command.Discard})
 		s.expectLedger(command.Done, saved, 1)
-		if _, err := s.order(command.Request{Operation: command.Undo}); err == nil || !strings.Contains(err.Error(), "keeps no former content") {
-			s.Errorf("an undo after the discard: %v", err)
+		for _, operation := range []string{command.Undo, command.Discard} {
+			if _, err := s.order(command.Request{Operation: operation}); err == nil || !strings.Contains(err.Error(), "keeps no former content") {
+				s.Errorf("%s after the discard: %v", operation, err)
+			}
 		}
 		s.expectNoProblem()
 	})

@@ -27,23 +27,24 @@ var phrases = map[string]string{
 // sessionPhrases has the kinds of the event session.open. Tunnels change nothing, and a program may open many.
 var sessionPhrases = map[string]string{"shell": "shell opened", "reboot": "reboot ordered", "recover": "quorum recovery ordered"}
 
-// backupPhrase describes a session that changes a site's backups or claims. The session has checked the names.
-func backupPhrase(fact map[string]string) string {
+// backupPhrase describes a session that changes a site's backups or claims, and ends with what has become of the order.
+// The session has checked the names.
+func backupPhrase(fact map[string]string, outcome string) string {
 	from := "the newest backup"
 	if fact["backup"] != "" {
 		from = "backup " + fact["backup"]
 	}
 	switch fact["operation"] {
 	case command.Now:
-		return "backup ordered"
+		return "backup" + outcome
 	case command.Replace:
-		return "restore of claim " + fact["claim"] + " from " + from + " ordered"
+		return "restore of claim " + fact["claim"] + " from " + from + outcome
 	case command.Restore:
-		return "restore of claim " + fact["claim"] + " from " + from + " into the new claim " + fact["to"] + " ordered"
+		return "restore of claim " + fact["claim"] + " from " + from + " into the new claim " + fact["to"] + outcome
 	case command.Undo:
-		return "undo of the restore of claim " + fact["claim"] + " ordered"
+		return "undo of the restore of claim " + fact["claim"] + outcome
 	case command.Discard:
-		return "deletion of the former content of claim " + fact["claim"] + " ordered"
+		return "deletion of the former content of claim " + fact["claim"] + outcome
 	}
 	return ""
 }
@@ -51,15 +52,18 @@ func backupPhrase(fact map[string]string) string {
 // Audited is an auth.Recorder.
 func (s *Service) Audited(event, user string, facts ...any) {
 	text, listed := phrases[event]
-	if !listed && event != "session.open" {
+	if !listed && event != "session.open" && event != "session.close" {
 		return
 	}
 	fact := map[string]string{}
 	for i := 0; i+1 < len(facts); i += 2 {
 		fact[fmt.Sprint(facts[i])] = fmt.Sprint(facts[i+1])
 	}
-	if !listed {
-		text = cmp.Or(sessionPhrases[fact["kind"]], backupPhrase(fact))
+	switch {
+	case event == "session.open":
+		text = cmp.Or(sessionPhrases[fact["kind"]], backupPhrase(fact, " ordered"))
+	case event == "session.close" && fact["failed"] == "true":
+		text = backupPhrase(fact, " has failed")
 	}
 	if text == "" || fact["site"] == "" || fact["dryRun"] == "true" || fact["begin"] == "false" {
 		return
