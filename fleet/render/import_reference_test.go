@@ -30,12 +30,18 @@ import (
 
 type tree = importer.Tree
 
-func runReference(t *testing.T, args ...string) []byte {
+func referenceProgram(t *testing.T) string {
 	t.Helper()
 	program := os.Getenv("ATOLL_IMPORT_REFERENCE")
 	if program == "" {
-		t.Skip("needs the code of Flux, Argo CD and Rancher Fleet: run `scripts/soak import/reference`")
+		t.Skip("needs ATOLL_IMPORT_REFERENCE, the code of Flux, Argo CD and Rancher Fleet; `scripts/soak import/reference` builds it")
 	}
+	return program
+}
+
+func runReference(t *testing.T, args ...string) []byte {
+	t.Helper()
+	program := referenceProgram(t)
 	var problems strings.Builder
 	cmd := exec.CommandContext(t.Context(), program, args...)
 	cmd.Stderr = &problems
@@ -54,6 +60,7 @@ func TestImportReferenceHasTheListedFields(t *testing.T) {
 }
 
 func TestImportReferenceAgreesOnGeneratedRepositories(t *testing.T) {
+	referenceProgram(t) // skips once, and not for each seed
 	first, _ := strconv.Atoi(os.Getenv("ATOLL_IMPORT_SEED"))
 	count := checktest.Must(strconv.Atoi(cmp.Or(os.Getenv("ATOLL_IMPORT_SEEDS"), "100")))
 	for tool, generate := range map[string]func(*generator){"flux": (*generator).flux, "argo": (*generator).argo, "rancher": (*generator).rancher} {

@@ -51,7 +51,7 @@ func awaitKey(t *testing.T, sites *sim.Sim, site, want string) {
 	eventually(t, 20*time.Second, "the key of "+site, func() error {
 		values, err := sites.Secrets(t.Context(), site)
 		if err == nil && (len(values) != 1 || values[0].Value != want) {
-			err = fmt.Errorf("it gets %q", values)
+			err = fmt.Errorf("it gets %v", values)
 		}
 		return err
 	})
