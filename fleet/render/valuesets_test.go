@@ -18,7 +18,7 @@ func TestAppsWithEqualDeclarations(t *testing.T) {
 		{"share a value", plain, "{lanes: 3}", "a=3 b=3 "},
 		{"unless one has its own", plain, "{lanes: 3, b.lanes: 5}", "a=3 b=5 "},
 		{"also if that is the first", plain, "{lanes: 3, a.lanes: 5}", "a=5 b=3 "},
-		{"each reports a missing value", plain, "{}", "which app b requires"},
+		{"a missing value names each", plain, "{}", "which apps a and b require"},
 		{"a limit counts", "variables:\n  lanes: {type: int, required: true, max: 2}\n", "{lanes: 3}", "lanes of app b"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
